@@ -10,7 +10,8 @@ use ringfence_cluster::binary;
 
 use super::{raw::text, wait::within};
 
-/// The variable that names the command line's binary, as [`binary::VARIABLE`] names the server's.
+/// The environment variable with the path of the `ringfence` binary, as [`binary::VARIABLE`] has
+/// the server's.
 const CLI_VARIABLE: &str = "RINGFENCE_CLI";
 
 static BINARIES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
@@ -75,7 +76,8 @@ fn build() {
     let built = Command::new(cargo)
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .args(["build", "--quiet", "--workspace", "--bins"])
-        // Naming a test enables the tests' features, so cargo reuses what it has built for them.
+        // Also select a test target. That enables the same features as a test build, so cargo
+        // reuses the dependencies that it has already built.
         .args(["--test", "lint", "--profile", name, "--target-dir"])
         .arg(target)
         .status()

@@ -17,7 +17,7 @@ use super::{TestCluster, binaries, raw::text, wait::within};
 /// A program's standard output, line by line.
 pub type Printed = Lines<BufReader<ChildStdout>>;
 
-/// The command line for one cluster.
+/// Runs the `ringfence` command against one cluster.
 #[derive(Debug)]
 pub struct Cli {
     endpoints: String,
@@ -25,7 +25,7 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Targets all nodes of a cluster, with the client certificate if it has TLS.
+    /// Targets all nodes of a cluster, with the client certificate if the cluster has TLS.
     #[must_use]
     pub fn of(test_cluster: &TestCluster) -> Self {
         let mut environment = Vec::new();

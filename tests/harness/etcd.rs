@@ -1,4 +1,4 @@
-//! Clients of etcd's API, generated from its `.proto` files as in any language.
+//! Clients of etcd's API, generated from its `.proto` files.
 
 use std::{
     sync::{
@@ -166,7 +166,7 @@ struct Outcome {
 /// A lease that is kept alive until it is dropped.
 #[derive(Debug)]
 pub struct Lease {
-    /// Its id.
+    /// The lease's id.
     pub id: i64,
     until: watch::Receiver<Instant>,
     renewals: JoinHandle<()>,
@@ -209,7 +209,8 @@ impl Drop for Lease {
     }
 }
 
-/// The time until which a renewal sent at `asked` is safe, with a margin for clock drift.
+/// Returns the time until which the lease is certainly alive after a renewal that was sent at
+/// `asked`. It leaves a margin for clock drift.
 fn end(asked: Instant) -> Instant {
     asked + Duration::from_secs(TTL.unsigned_abs()) * 9 / 10
 }
@@ -233,11 +234,11 @@ async fn renew(etcd: Etcd, id: i64, until: watch::Sender<Instant>) {
 /// How an etcd client takes a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Way {
-    /// By the lock service.
+    /// Through etcd's lock service.
     Lock,
-    /// By transactions and watches, as Go's `concurrency` and etcdctl do.
+    /// With transactions and watches, as Go's `concurrency` package and etcdctl do.
     Transactions,
-    /// By the election service.
+    /// Through etcd's election service.
     Campaign,
 }
 
@@ -297,7 +298,7 @@ impl Etcd {
         }
     }
 
-    /// Waits until no key under the name is older than this one.
+    /// Waits until `key` is the oldest key under `name`, and so holds the lock.
     async fn turn(&self, name: &str, key: &str, created: i64) -> Result<(), Status> {
         loop {
             let older = RangeRequest {

@@ -31,7 +31,7 @@ pub const LOCK: &str = "contended";
 pub const REGISTER: &str = "w/register";
 /// The key of the final write, which tells the watcher that it has seen everything.
 const END: &str = "w/end";
-/// The client that watches, and writes last.
+/// The client id of the watcher, which also makes the final write.
 const WATCHER: ClientId = 0;
 /// The locks' TTL. It is short, so that a lost owner doesn't block the others for long.
 const TTL: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ pub struct Load {
 /// The state that the clients share.
 #[derive(Debug)]
 pub struct Shared {
-    /// Records all their calls.
+    /// Records the calls of all clients.
     pub recorder: Recorder,
     stopping: AtomicBool,
     /// The number of completed turns: take the lock, write, release.
@@ -140,7 +140,8 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
         turn += 1;
         let key = format!("w/own/{id}");
         record_put(&shared.recorder, id, &client.kv(), &key, &format!("{id}-{turn}")).await;
-        // The client opens the lock's session itself, so only the log has its id.
+        // Record the session as 0. The client library opens the lock's session internally, so only
+        // the log has its id.
         let (lock, suffix) = (LOCK.to_owned(), String::new());
         let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
         let call = shared.recorder.call(id, action);
@@ -163,7 +164,8 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
     }
 }
 
-/// Keeps a client from spinning when its calls fail at once. No test depends on its length.
+/// Sleeps briefly, so that a client doesn't spin when its calls fail at once. No test depends on
+/// the length.
 pub async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
@@ -239,8 +241,8 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
 }
 
 /// Reconstructs the log for the recorder. It reads the versions of the clients' keys one by one, so
-/// that the watch is checked against an independent source, which no response limit cuts short.
-/// Only the claims come from the watch.
+/// that no response limit truncates them. The watch is thus checked against an independent source.
+/// Only the claims come from the watch itself.
 async fn record_log(recorder: &Recorder, kv: &Kv, mut watched: ByRevision) {
     let written = recorder.read(|history| {
         let keys = history.calls.iter().filter_map(|call| match &call.action {
@@ -269,7 +271,7 @@ async fn record_log(recorder: &Recorder, kv: &Kv, mut watched: ByRevision) {
 async fn versions(kv: &Kv, key: &str) -> Vec<Version> {
     let mut versions = Vec::new();
     let mut revision = 0;
-    // Read each version at the revision before the next newer one.
+    // Walk backwards: a read just before a version's revision returns the previous version.
     loop {
         let mut found = kv.get_with(GetOptions::key(key).at_revision(revision)).await.expect("a version").kvs;
         let Some(version) = found.pop() else { return versions };

@@ -1,4 +1,5 @@
-//! The generated gRPC clients, without the client crate, as any other language has them.
+//! The generated gRPC clients, without the client library. Programs in other languages use the API
+//! in this way.
 
 use std::time::Duration;
 
@@ -39,7 +40,7 @@ pub struct Raw {
 }
 
 impl Raw {
-    /// Connects to a node's client address, `host:port`, with the first call.
+    /// Creates clients for a node's client address, `host:port`. They connect at the first call.
     ///
     /// # Panics
     /// If the address is invalid.
@@ -115,7 +116,7 @@ impl Raw {
         Ok(answer.versions.into_iter().rev().map(version).collect())
     }
 
-    /// The values of a key that history still has, newest first.
+    /// The values of a key that haven't been compacted, newest first.
     ///
     /// # Panics
     /// If the node refuses.
@@ -234,19 +235,19 @@ pub fn describe(session_id: u64) -> SessionDescribeRequest {
     SessionDescribeRequest { session_id, ..Default::default() }
 }
 
-/// Text as bytes.
+/// Converts text to bytes.
 #[must_use]
 pub fn bytes(text: &str) -> bytes::Bytes {
     bytes::Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// Bytes as text.
+/// Converts bytes to text, replacing invalid UTF-8.
 #[must_use]
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Code and reason of a refusal.
+/// Returns the status code and the reason of a refused call.
 ///
 /// # Panics
 /// If the call was not refused, or its status lacks an `ErrorInfo` of the service's domain.

@@ -1,4 +1,4 @@
-//! A real etcd, for tests that move data from it and back.
+//! Runs a real etcd, for tests that migrate data from and to it.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,12 +11,12 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::{raw::text, skip::skip, wait::until};
 
-/// The programs of an etcd.
+/// The paths of etcd's programs.
 #[derive(Debug)]
 pub struct Programs {
     server: PathBuf,
     client: PathBuf,
-    /// The program that restores snapshots: the client itself before etcd 3.5.
+    /// The program that restores snapshots. Before etcd 3.5, that is the client itself.
     restores: PathBuf,
 }
 
@@ -85,7 +85,7 @@ impl Programs {
         until("etcd to lead", async || {
             let status = self.client(&["--endpoints", &etcd.endpoint, "endpoint", "status"]);
             let said = text(&status.stderr);
-            // With authentication on, a refusal also shows that it is up.
+            // With authentication enabled, this refusal also shows that etcd is up.
             if status.status.success() || said.contains("user name is empty") { Ok(()) } else { Err(said) }
         })
         .await;
@@ -97,12 +97,12 @@ impl Programs {
 #[derive(Debug)]
 pub struct RealEtcd {
     process: Child,
-    /// Its client URL.
+    /// The server's client URL.
     pub endpoint: String,
 }
 
 impl RealEtcd {
-    /// A connection to it.
+    /// Opens a connection to the server.
     ///
     /// # Panics
     /// If it can't connect.
@@ -111,7 +111,7 @@ impl RealEtcd {
         endpoint.connect().await.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Kills it.
+    /// Kills the server.
     ///
     /// # Panics
     /// If that fails.

@@ -41,15 +41,16 @@ impl TestCluster {
         Self::of(Cluster::builder().nodes(nodes)).await
     }
 
-    /// Describes nodes for a test that relies on one member staying leader or being fit to lead.
-    /// With the default timeouts, a busy machine or one slow sync rightly changes either.
+    /// Returns a builder with long election timeouts, for a test that needs one member to stay
+    /// leader or eligible. With the default timeouts, a busy machine or one slow sync could
+    /// legitimately change that.
     #[must_use]
     pub fn steady(nodes: usize) -> Builder {
         let builder = Cluster::builder().nodes(nodes).setting("election_timeout_ms_min", 1500);
         builder.setting("election_timeout_ms_max", 2000)
     }
 
-    /// Starts the cluster described.
+    /// Starts the cluster that `builder` describes.
     ///
     /// # Panics
     /// If it can't be started.
@@ -57,7 +58,7 @@ impl TestCluster {
         Self::of_program(builder, binaries::server()).await
     }
 
-    /// Writes the files of the cluster described; nothing runs yet.
+    /// Writes the files of the cluster that `builder` describes, without starting any node.
     ///
     /// # Panics
     /// If they can't be written.
@@ -67,8 +68,9 @@ impl TestCluster {
         Self { cluster: cluster.unwrap_or_else(|error| panic!("{error}")) }
     }
 
-    /// Starts the cluster described with this program, which must be the server or exec it. The
-    /// cluster has then made its first revision, so clients' writes begin with the second.
+    /// Starts a cluster with this program, which must be the server or exec it. Waits until the
+    /// cluster has raised its feature level. That takes revision 1, so clients' writes begin at
+    /// revision 2.
     ///
     /// # Panics
     /// If it can't be started.
@@ -85,10 +87,10 @@ impl TestCluster {
         self.nodes().iter().map(Node::id).collect()
     }
 
-    /// One node.
+    /// Returns the node with this id.
     ///
     /// # Panics
-    /// If there is none of this id.
+    /// If there is no such node.
     #[must_use]
     pub fn node(&self, id: u64) -> &Node {
         self.cluster.node(id).unwrap_or_else(|error| panic!("{error}"))
@@ -110,18 +112,18 @@ impl TestCluster {
         if self.has_tls() { Raw::on(tls::channel(address, tls::group(&self.certs()))) } else { Raw::at(address) }
     }
 
-    /// The node that leads, once a majority follows it.
+    /// Waits until a majority follows a leader, and returns the leader's id.
     ///
     /// # Panics
-    /// If none does for a long time.
+    /// If no leader is elected in time.
     pub async fn leader(&self) -> u64 {
         self.cluster.leader().await.unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// A node that follows.
+    /// Returns the id of a follower.
     ///
     /// # Panics
-    /// If nobody leads for a long time, or there is one node only.
+    /// If no leader is elected in time, or the cluster has only one node.
     pub async fn follower(&self) -> u64 {
         let leader = self.leader().await;
         self.ids().into_iter().find(|id| *id != leader).expect("a second node")
@@ -154,19 +156,19 @@ impl TestCluster {
     /// # Panics
     /// If they never get there, or their states differ.
     pub async fn settle(&self) {
-        // The order of the reports doesn't matter here.
+        // Use a constant clock, because the order of the status reports doesn't matter here.
         let recorder = Recorder::new(|| 0);
         until("all members to have applied the same entries", async || {
             let mut indexes = BTreeSet::new();
             for server in self.ids() {
                 let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
                 let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
-                // We don't see the entries between two reports, so record them as an installed
-                // snapshot.
+                // The entries between two status reports aren't visible from outside, so record the
+                // jump as an installed snapshot.
                 recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
                 indexes.insert(index);
             }
-            // The states seen along the way must agree, too.
+            // Also check that the states reported on the way agree at equal indexes.
             recorder.read(check_history);
             if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
         })

@@ -17,7 +17,7 @@ pub fn group(directory: &Path) -> Group {
     }
 }
 
-/// A connection, made with the first call, to a port that has TLS.
+/// Returns a channel to a port with TLS. It connects at the first call.
 ///
 /// # Panics
 /// If the files can't be used.

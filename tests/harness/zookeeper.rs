@@ -33,7 +33,7 @@ pub async fn dial(test_cluster: &TestCluster, node: u64) -> Box<dyn Stream> {
     dial_address(test_cluster, test_cluster.node(node).zookeeper_address().unwrap()).await
 }
 
-/// As [`dial`], for any of the cluster's ports.
+/// Connects like [`dial`], but to any of the cluster's ports.
 pub async fn dial_address(test_cluster: &TestCluster, address: &str) -> Box<dyn Stream> {
     let stream = TcpStream::connect(address).await.unwrap();
     stream.set_nodelay(true).unwrap();
@@ -56,27 +56,27 @@ pub async fn word(test_cluster: &TestCluster, node: u64, word: &str) -> String {
     answer
 }
 
-/// Asks for a new session with the longest timeout that the server grants.
+/// Builds the handshake for a new session with the longest timeout that the server grants.
 pub fn new_session() -> ConnectRequest {
     ConnectRequest { timeout_ms: i32::MAX, read_only: Some(false), ..ConnectRequest::default() }
 }
 
-/// Creates a node with the open ACL.
+/// Builds a request that creates a node with the open ACL.
 pub fn create(path: &str, data: &str, flags: i32) -> Request {
     Request::Create(Create::new(path, bytes(data), flags))
 }
 
-/// Sets a node's data, whatever its version.
+/// Builds a request that sets a node's data, whatever its version.
 pub fn set(path: &str, data: &str) -> Request {
     Request::SetData { path: path.into(), data: Some(bytes(data)), version: -1 }
 }
 
-/// Deletes a node, whatever its version.
+/// Builds a request that deletes a node, whatever its version.
 pub fn delete(path: &str) -> Request {
     Request::Delete { path: path.into(), version: -1 }
 }
 
-/// Reads a node's data.
+/// Builds a request that reads a node's data.
 pub fn get(path: &str, watch: bool) -> Request {
     Request::GetData { path: path.into(), watch }
 }
@@ -192,7 +192,8 @@ impl Zk {
         }
     }
 
-    /// Takes the events of all writes that the cluster has acknowledged.
+    /// Syncs with the leader, and then returns and clears the watch events. They cover all writes
+    /// that the cluster has acknowledged.
     pub async fn take_events(&mut self) -> Vec<String> {
         self.all([Request::Sync { path: "/".into() }]).await;
         std::mem::take(&mut self.events)

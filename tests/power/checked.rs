@@ -7,21 +7,21 @@ use ringfence_raft::check::{self, CheckError};
 
 use crate::work::DATA;
 
-/// What a check says of a data directory.
+/// The result of `ringfenced check` for a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is nothing to check.
+    /// The directory holds no data to check.
     Nothing,
-    /// All of it is sound.
+    /// The check found no damage.
     Sound,
-    /// This is wrong.
+    /// The check found this damage.
     Damaged(String),
 }
 
-/// Checks the data directory in an image, and that nothing in the image changes by it.
+/// Checks the data directory in an image, and verifies that the check leaves the image unchanged.
 ///
 /// # Errors
-/// If it can't be checked, or is changed.
+/// If the check can't run, or changes the image.
 pub fn verdict(image: &Path) -> Result<Verdict> {
     let before = crate::recording::Tree::read(image)?;
     let copies = tempfile::tempdir_in(image.parent().unwrap_or(image))?;

@@ -13,41 +13,42 @@ use ringfence_power::{
     upgrading,
 };
 
-/// Cuts in one life.
+/// The number of power cuts that are tried in each recorded run.
 const CUTS_PER_LIFE: usize = 40;
 
 /// How often progress is printed.
 const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 
-/// Works on a real log and real snapshot files, builds the images that power cuts at many moments
-/// could leave, opens each, and checks that nothing acknowledged is missing. Exits 0 if nothing
-/// ever is.
+/// Runs a workload on a real log and real snapshot files, and builds the disk images that power
+/// cuts at many moments could leave. Opens each image, and checks that it holds everything that was
+/// acknowledged. Exits with 0 if nothing was lost.
 #[derive(Parser)]
 #[command(name = "power-cuts")]
 struct Arguments {
-    /// At least so many images.
+    /// The minimum number of disk images to test.
     #[arg(long, default_value_t = 1000)]
     images: usize,
-    /// The first seed; each life has one of its own, counted on from here.
+    /// The first seed. Each further run uses the next one.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Only this cut of the first seed's life, as a failure names it.
+    /// Test only the cut with this number in the first seed's run. A failure prints the number.
     #[arg(long)]
     cut: Option<usize>,
-    /// Restores of a backup instead of a member at work.
+    /// Cut the power during restores of a backup, instead of during normal work.
     #[arg(long)]
     restore: bool,
-    /// Upgrades of a former version's directory instead of a member at work.
+    /// Cut the power during upgrades of an older version's directory, instead of during normal
+    /// work.
     #[arg(long)]
     upgrade: bool,
-    /// Break a rule of the disk, or several; `flush-alone` breaks all six of the log's. A loss is
-    /// expected then.
+    /// Break one or more durability rules, after which a loss is expected. `flush-alone` breaks all
+    /// six rules of the log.
     #[arg(long = "break", value_name = "RULE")]
     broken: Vec<String>,
-    /// Names the rules that can be broken.
+    /// List the rules that can be broken.
     #[arg(long)]
     list: bool,
-    /// Print at most so many losses.
+    /// The maximum number of losses to print.
     #[arg(long, default_value_t = 5)]
     show: usize,
 }

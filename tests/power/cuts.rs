@@ -1,4 +1,5 @@
-//! Power cuts lose nothing. With a broken rule they do, which shows that the test can find a loss.
+//! Checks that power cuts lose nothing. With a durability rule broken they do lose data, which
+//! shows that the test can detect a loss.
 #![cfg(not(madsim))]
 
 use ringfence_power::{
@@ -7,7 +8,7 @@ use ringfence_power::{
     upgrading,
 };
 
-/// Cuts in one life.
+/// The number of power cuts that are tried in each recorded run.
 const CUTS: usize = 40;
 
 fn plan(seed: u64) -> Plan {
@@ -18,7 +19,7 @@ fn plan(seed: u64) -> Plan {
 #[test]
 fn a_power_cut_loses_nothing_that_was_acknowledged() {
     let mut images = 0;
-    // Each load, and each segment size.
+    // These seeds cover each load and each segment size.
     for seed in [0, 1, 6, 7] {
         let outcome = trial::run(plan(seed)).unwrap();
         let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
@@ -31,7 +32,7 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
 #[cfg(not(feature = "broken-rules"))]
 #[test]
 fn a_power_cut_during_an_upgrade_loses_nothing() {
-    // The last release's directory, and a generated one.
+    // These seeds cover the last release's directory, and a generated one.
     for seed in [2, 3] {
         let outcome = upgrading::run(seed, CUTS, None).unwrap();
         let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
@@ -39,12 +40,12 @@ fn a_power_cut_during_an_upgrade_loses_nothing() {
     }
 }
 
-/// Into each kind of directory.
+/// The seeds for restores, one for each initial state of the target directory.
 const RESTORES: std::ops::Range<u64> = 0..4;
 
 #[cfg(not(feature = "broken-rules"))]
 #[test]
-fn a_power_cut_leaves_a_restore_cut_off_or_whole() {
+fn a_restore_is_complete_or_marked_as_interrupted_after_a_power_cut() {
     for seed in RESTORES {
         let outcome = restoring::run(seed, CUTS, None).unwrap();
         let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
@@ -52,22 +53,22 @@ fn a_power_cut_leaves_a_restore_cut_off_or_whole() {
     }
 }
 
-/// Breaks these rules, and looks for a loss in three lives at most.
+/// Breaks these rules, and returns whether any of three runs finds a loss.
 #[cfg(feature = "broken-rules")]
 fn found(broken: &[ringfence_raft::engine::rules::Rule], first_seed: u64) -> bool {
     use ringfence_raft::engine::rules::break_only;
     break_only(broken);
-    // Lives of the same load and segment size.
+    // Seeds that are 8 apart have the same load and segment size.
     let seeds = [first_seed, first_seed + 8, first_seed + 16];
     let found = seeds.into_iter().any(|seed| !trial::run_broken(plan(seed)).unwrap().losses.is_empty());
     break_only(&[]);
     found
 }
 
-/// One test for all rules, because a rule is broken in the whole process.
+/// All rules share one test, because breaking a rule affects the whole process.
 ///
-/// `OpenSynced` and `NoFlusher` aren't here: broken alone, nothing was lost in the images that were
-/// tried. See `docs/testing.md`.
+/// `OpenSynced` and `NoFlusher` are left out: breaking only one of them loses nothing in the images
+/// that were tried. See `docs/testing.md`.
 #[cfg(feature = "broken-rules")]
 #[test]
 fn broken_rules_are_found() {
@@ -82,8 +83,8 @@ fn broken_rules_are_found() {
         Rule::SnapshotSynced,
         Rule::SnapshotNameSynced,
     ];
-    // Large values make large leaves, and large batches several segments: only these rules are
-    // about them.
+    // Two rules need a particular load to show a loss: `Chunks` needs large values, and `Bounded`
+    // needs batches that span several segments.
     let seed = |rule| match rule {
         Rule::Chunks => 6,
         Rule::Bounded => 5,

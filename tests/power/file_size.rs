@@ -1,5 +1,5 @@
 //! The database's file stays small under load. This test needs a process of its own: sled frees a
-//! segment only once every thread of the process has left the call into sled that it was in.
+//! segment only once every thread of the process has returned from its current call into sled.
 #![cfg(not(madsim))]
 
 use bytes::Bytes;
@@ -8,7 +8,8 @@ use ringfence_raft::engine::{
     disk::{DiskEngine, create},
 };
 
-/// Each sync also asserts rule 5, here with small segments and with sled's cleaner at its busiest.
+/// Each sync also asserts the write budget (rule 5 in `sled.rs`). This test stresses that with
+/// small segments, and with sled's cleaner at its busiest.
 #[test]
 fn the_file_stops_growing_when_the_log_is_purged() {
     const KEPT: u64 = 256;
@@ -21,7 +22,7 @@ fn the_file_stops_growing_when_the_log_is_purged() {
         let batch: Vec<_> = (next - 16..next).map(|index| Write::Append { index, record: record.clone() }).collect();
         engine.write(&batch).unwrap();
         engine.sync().unwrap();
-        // As after snapshots: now and then, all but the newest records are purged.
+        // Purge all but the newest records from time to time, as a member does after a snapshot.
         first = engine.remove_some(first..(next / KEPT * KEPT).saturating_sub(KEPT)).unwrap();
         longest = longest.max(engine.disk_bytes());
     }

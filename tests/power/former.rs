@@ -40,7 +40,8 @@ impl Contents {
         Ok(Self { records: engine.read(0..u64::MAX, usize::MAX)?.into_iter().collect(), marks })
     }
 
-    /// Draws a batch that could come next, and applies it. A truncation keeps the first record.
+    /// Generates a random batch that could come next, and applies it to these contents. A
+    /// truncation never removes the first record.
     fn next_batch(&mut self, rng: &mut SmallRng) -> Vec<Write> {
         let first = self.records.keys().next().copied().unwrap_or(0);
         let mut next = self.records.keys().next_back().map_or(0, |last| last + 1);
@@ -87,7 +88,7 @@ pub fn released(commit: &str, root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Creates a log in `data` whose first batches are in the database, and goes on as
+/// Creates a log in `data` whose first batches are in the database, and then adds a tail with
 /// [`run_former_version`].
 ///
 /// # Errors
@@ -106,7 +107,7 @@ pub fn generated(data: &Path, rng: &mut SmallRng) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Does what a former version does after a downgrade: writes batches to a new tail, in two
+/// Imitates an older version that runs after a downgrade. It writes batches to a new tail, in two
 /// segments, and their last number to the marker. Applies the batches to `contents`.
 ///
 /// # Errors
@@ -121,7 +122,8 @@ pub fn run_former_version(data: &Path, contents: &mut Contents, rng: &mut SmallR
             number += 1;
             segment.extend(frame(number, salt, &contents.next_batch(rng)));
         }
-        // A leftover from the segment's earlier use. Its number fits, but its salt doesn't.
+        // Add a stale frame, as if from the segment's earlier use. Its number fits, but its salt
+        // doesn't, so it must be ignored.
         segment.extend(frame(number + 1, !salt, &[Write::Truncate { from: 0 }]));
         segment.resize(TAIL_SEGMENT_BYTES, 0);
     }

@@ -1,14 +1,13 @@
-//! What a power cut can leave: all that was synced, and of the rest whatever a disk may have
-//! written on its own.
+//! Builds the disk images that a power cut can leave. An image has all synced data, and any part of
+//! the unsynced data that a disk may have written by itself. The model is:
 //!
-//! - `fsync` and `fdatasync` of a file make its bytes and its length durable; `sync_file_range`
-//!   makes nothing durable.
-//! - A sector of 512 bytes is written whole or not at all, and has the contents that it had at some
-//!   moment since the last sync. Sectors are independent of each other: they reach the disk in any
-//!   order, also those of one write.
-//! - A length that grew may be there without the bytes; they read as zeros then.
-//! - A name is there for certain, or gone for certain, only after an `fsync` of its directory. A
-//!   rename happens whole or not at all.
+//! - `fsync` and `fdatasync` make a file's bytes and length durable; `sync_file_range` makes
+//!   nothing durable.
+//! - A 512-byte sector is written atomically, and has the contents that it had at some moment since
+//!   the last sync. Sectors reach the disk in any order, even those of one write.
+//! - A file's new length may survive without the new bytes, which then read as zeros.
+//! - Creating or removing a name is durable only after an `fsync` of its directory. A rename is
+//!   atomic.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
@@ -21,45 +20,45 @@ use rand::{RngExt, rngs::SmallRng};
 
 use crate::recording::{Node, Op, ROOT, Record, Tree};
 
-/// What a disk writes at once.
+/// The size of a sector, which a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
-/// Which of the changes to names that weren't synced have happened.
+/// Which unsynced directory changes (creations, renames and removals) survive the power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Names {
-    /// None.
+    /// None survives.
     Lost,
-    /// All.
+    /// All survive.
     Kept,
-    /// The first so many of each directory, drawn.
+    /// In each directory, a random number of the earliest changes survives.
     Prefix,
-    /// Any, drawn.
+    /// A random subset survives.
     Some,
 }
 
-/// Which of the writes that weren't synced have happened.
+/// Which unsynced writes survive the power cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Writes {
-    /// None.
+    /// None survives.
     Lost,
-    /// All.
+    /// All survive.
     Kept,
-    /// One alone, drawn.
+    /// Only one random write survives.
     One,
-    /// All but one, drawn.
+    /// All but one random write survive.
     AllButOne,
-    /// All up to one, of which some sectors are missing.
+    /// The writes up to a random one survive, and that last write lacks some sectors.
     Torn,
-    /// Each sector is as it was at a moment of its own.
+    /// Each sector independently has its contents from some moment since the last sync.
     Sectors,
 }
 
-/// Which image of those that a cut can leave.
+/// Selects one of the kinds of image that a power cut can leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// Of the names.
+    /// Which directory changes survive.
     pub names: Names,
-    /// Of the writes.
+    /// Which writes survive.
     pub writes: Writes,
 }
 
@@ -84,7 +83,7 @@ impl fmt::Display for Kind {
 }
 
 impl Kind {
-    /// One of them. Those that lose most come most often.
+    /// Picks a random kind. The kinds that lose the most data are the most likely.
     pub fn draw(rng: &mut SmallRng) -> Self {
         let names = match rng.random_range(0..8) {
             0..3 => Names::Lost,
@@ -104,14 +103,14 @@ impl Kind {
     }
 }
 
-/// A change of a file's bytes.
+/// A change to a file's contents or length.
 #[derive(Clone)]
 enum Change {
     Write { offset: u64, bytes: Bytes },
     Cut { length: u64 },
 }
 
-/// A change of a directory's names.
+/// A change to a directory's entries.
 #[derive(Clone)]
 enum NameChange {
     Add { name: OsString, node: Node, is_directory: bool },
@@ -119,23 +118,24 @@ enum NameChange {
     Remove { name: OsString },
 }
 
-/// A disk at one moment of a recording: what is durable, and what isn't yet.
+/// A disk at one moment of a recording: its durable state, and the changes that aren't synced yet.
 pub struct Disk<'a> {
     ops: &'a [Op],
     at: usize,
     durable: Tree,
-    /// In their order; the number says which of all.
+    /// Each file's unsynced changes, in order. Each has a number that orders it among the changes
+    /// of all files.
     changes: HashMap<Node, Vec<(usize, Change)>>,
     names: HashMap<Node, Vec<NameChange>>,
 }
 
 impl<'a> Disk<'a> {
-    /// At the beginning of a recording.
+    /// Creates the disk as it was at the start of a recording.
     pub fn new(record: &'a Record) -> Self {
         Self { ops: &record.ops, at: 0, durable: record.before.clone(), changes: HashMap::new(), names: HashMap::new() }
     }
 
-    /// Goes on until so many operations are done.
+    /// Replays the recording until `to` operations are done.
     pub fn advance(&mut self, to: usize) {
         while self.at < to.min(self.ops.len()) {
             let op = &self.ops[self.at];
@@ -185,7 +185,7 @@ impl<'a> Disk<'a> {
         }
     }
 
-    /// An image of this kind.
+    /// Builds a random image of this kind, as a power cut at this moment could leave it.
     pub fn image(&self, kind: Kind, rng: &mut SmallRng) -> Tree {
         let mut tree = Tree { directories: self.durable.directories.clone(), files: HashMap::new() };
         let mut changed: Vec<_> = self.names.iter().collect();
@@ -217,7 +217,7 @@ impl<'a> Disk<'a> {
     }
 }
 
-/// Files that have a name, in order.
+/// Returns the files that can be reached from the root directory, in a fixed order.
 fn reachable(tree: &Tree) -> Vec<Node> {
     let (mut files, mut open, mut seen) = (Vec::new(), vec![ROOT], HashSet::new());
     while let Some(directory) = open.pop() {
@@ -265,10 +265,10 @@ fn put(file: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     file[at..at + bytes.len()].copy_from_slice(bytes);
 }
 
-/// Which writes have happened, drawn for all files at once.
+/// The random choice of surviving writes, made once for all files.
 struct Chosen {
     writes: Writes,
-    /// Number of the one write that the kind is about.
+    /// The number of the write that `One`, `AllButOne` and `Torn` single out.
     one: usize,
 }
 
@@ -280,7 +280,7 @@ impl Chosen {
         Self { writes, one }
     }
 
-    /// Whether the change of this number happened, where that is a question of whole changes.
+    /// Whether the change with this number survives, ignoring the loss of single sectors.
     fn happened(&self, number: usize) -> bool {
         match self.writes {
             Writes::Lost => false,
@@ -311,15 +311,17 @@ impl Chosen {
             }
         }
         self.apply_writes(file, &run, rng);
-        // The length may have grown, and the bytes not have been written.
+        // The file's new length may survive even though the bytes didn't.
         if self.writes != Writes::Lost && length > file.len() as u64 && rng.random() {
             file.resize(position(length), 0);
         }
     }
 
-    /// Writes between which nothing was cut. Of each sector, those up to some moment have happened.
+    /// Applies a run of writes with no truncation between them. Each sector gets the writes up to
+    /// some moment.
     fn apply_writes(&self, file: &mut Vec<u8>, writes: &[(usize, u64, &Bytes)], rng: &mut SmallRng) {
-        // A wish for each write; a sector has all writes up to the last that is wished for.
+        // Group the writes by sector. A sector gets all its writes up to the last one that
+        // survives.
         let mut sectors: BTreeMap<u64, Vec<usize>> = BTreeMap::new();
         for (place, (_, offset, bytes)) in writes.iter().enumerate() {
             if self.writes == Writes::Lost {

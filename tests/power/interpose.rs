@@ -1,13 +1,14 @@
-//! libc's functions that change files, as this program calls them: they do the same, and what they
-//! did below the recorded directory is written down.
+//! Replaces libc's functions that change files. Each replacement calls the real function, and
+//! records the change if it is below the recorded directory. Syncs of recorded files are only
+//! recorded.
 //!
-//! A program's own functions come before a shared library's of the same name, so the standard
-//! library and sled call these. Each finds the real one with `dlsym`. `open` and its like have a
-//! variable number of arguments in C; the third is passed in the same register whether it is there
-//! or not on all machines that Ringfence runs on, and is handed on.
+//! A program's own symbols take precedence over those of a shared library, so the standard library
+//! and sled call these functions. Each finds the real one with `dlsym`. `open` and similar
+//! functions are variadic in C. On all machines that Ringfence runs on, their third argument is
+//! passed in the same register whether it is given or not, so it is always forwarded.
 //!
-//! That no call is missed is checked by what is recorded: all of it together must give the files
-//! that are really there.
+//! To check that no call is missed, each trial replays the whole recording, and compares the result
+//! with the real files.
 
 #![allow(unsafe_code, reason = "there is no safe way to replace libc's functions and call the real ones")]
 
@@ -22,7 +23,7 @@ use libc::{iovec, mode_t, off_t, size_t, ssize_t};
 
 use crate::recording::{Live, Node, Op, recorded};
 
-/// The real function of this name and type.
+/// Looks up libc's real function with this name and type.
 macro_rules! real {
     ($name:literal, fn($($argument:ty),*) -> $result:ty) => {{
         static REAL: AtomicUsize = AtomicUsize::new(0);
@@ -38,18 +39,19 @@ macro_rules! real {
     }};
 }
 
-/// A path from C.
+/// Converts a C string to a path.
 fn path<'a>(path: *const c_char) -> &'a OsStr {
-    // SAFETY: who calls libc with a path gives a C string, which lives for as long as the call.
+    // SAFETY: callers of libc pass paths as C strings that stay valid during the call.
     OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes())
 }
 
-/// The directory that a relative path begins at, if not the current one.
+/// Returns the descriptor that a relative path is resolved against; `None` for the current
+/// directory.
 fn base(directory: c_int) -> Option<c_int> {
     (directory != libc::AT_FDCWD).then_some(directory)
 }
 
-/// Calls, and records what it did to an open file.
+/// Makes a call on an open file, and records its effect if the file is being recorded.
 fn on_file<T>(file: c_int, call: impl FnOnce() -> T, record: impl FnOnce(&T, &mut Live, Node)) -> T {
     if let Some(mut live) = recorded()
         && let Some(live) = live.as_mut()
@@ -76,7 +78,7 @@ fn open_with(directory: Option<c_int>, name: *const c_char, flags: c_int, call: 
     file
 }
 
-/// Calls, and records what it did to the name. Nothing, where it failed.
+/// Makes a call on a path, and records its effect. A failed call records nothing.
 fn on_name(
     directory: Option<c_int>,
     name: *const c_char,
@@ -114,21 +116,21 @@ fn rename_with(
 fn written(result: ssize_t, live: &mut Live, node: Node, offset: off_t, buffer: *const c_void) {
     let (Ok(count), Ok(offset)) = (usize::try_from(result), u64::try_from(offset)) else { return };
     if count > 0 {
-        // SAFETY: the call has just read so many bytes from there.
+        // SAFETY: the real call has just read `count` bytes from this buffer.
         let bytes = Bytes::copy_from_slice(unsafe { std::slice::from_raw_parts(buffer.cast::<u8>(), count) });
         live.ops.push(Op::Written { node, offset, bytes });
     }
 }
 
-/// As [`written`], from several places.
+/// Records a vectored write, as [`written`] records a plain one.
 fn written_from(result: ssize_t, live: &mut Live, node: Node, offset: off_t, parts: *const iovec, count: c_int) {
     let (Ok(mut left), Ok(mut at)) = (usize::try_from(result), u64::try_from(offset)) else { return };
     for number in 0..usize::try_from(count).unwrap_or(0) {
-        // SAFETY: the caller gave so many parts.
+        // SAFETY: the caller passed `count` parts.
         let part = unsafe { &*parts.add(number) };
         let length = part.iov_len.min(left);
         if length > 0 {
-            // SAFETY: the call has just read so many bytes from there.
+            // SAFETY: the real call has just read `length` bytes from this part.
             let bytes =
                 Bytes::copy_from_slice(unsafe { std::slice::from_raw_parts(part.iov_base.cast::<u8>(), length) });
             live.ops.push(Op::Written { node, offset: at, bytes });
@@ -138,9 +140,10 @@ fn written_from(result: ssize_t, live: &mut Live, node: Node, offset: off_t, par
     }
 }
 
-/// Where a sequential write of so many bytes began: where the file stands now, less those.
+/// Returns the offset at which a sequential write began: the file's current position, minus the
+/// bytes written.
 fn began(file: c_int, result: ssize_t) -> off_t {
-    // SAFETY: no memory is involved.
+    // SAFETY: the call takes no pointers.
     (unsafe { libc::lseek(file, 0, libc::SEEK_CUR) }) - result as off_t
 }
 
@@ -149,14 +152,14 @@ macro_rules! opens {
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $function(name: *const c_char, flags: c_int, mode: mode_t) -> c_int {
             let real = real!($name, fn(*const c_char, c_int, mode_t) -> c_int);
-            // SAFETY: as the caller called.
+            // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
             open_with(None, name, flags, || unsafe { real(name, flags, mode) })
         }
 
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $function_at(directory: c_int, name: *const c_char, flags: c_int, mode: mode_t) -> c_int {
             let real = real!($name_at, fn(c_int, *const c_char, c_int, mode_t) -> c_int);
-            // SAFETY: as the caller called.
+            // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
             open_with(base(directory), name, flags, || unsafe { real(directory, name, flags, mode) })
         }
     )*};
@@ -166,7 +169,7 @@ opens!(open c"open", openat c"openat"; open64 c"open64", openat64 c"openat64");
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn creat(name: *const c_char, mode: mode_t) -> c_int {
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     unsafe { open(name, libc::O_CREAT | libc::O_WRONLY | libc::O_TRUNC, mode) }
 }
 
@@ -177,7 +180,7 @@ unsafe extern "C" fn close(file: c_int) -> c_int {
     if let Some(live) = live.as_mut().and_then(|live| live.as_mut()) {
         live.forget(file);
     }
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     unsafe { real(file) }
 }
 
@@ -186,7 +189,7 @@ unsafe extern "C" fn write(file: c_int, buffer: *const c_void, count: size_t) ->
     let real = real!(c"write", fn(c_int, *const c_void, size_t) -> ssize_t);
     on_file(
         file,
-        // SAFETY: as the caller called.
+        // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
         || unsafe { real(file, buffer, count) },
         |result, live, node| written(*result, live, node, began(file, *result), buffer),
     )
@@ -197,7 +200,7 @@ unsafe extern "C" fn writev(file: c_int, parts: *const iovec, count: c_int) -> s
     let real = real!(c"writev", fn(c_int, *const iovec, c_int) -> ssize_t);
     on_file(
         file,
-        // SAFETY: as the caller called.
+        // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
         || unsafe { real(file, parts, count) },
         |result, live, node| written_from(*result, live, node, began(file, *result), parts, count),
     )
@@ -210,7 +213,8 @@ macro_rules! writes_at {
             let real = real!($name, fn(c_int, *const c_void, size_t, off_t) -> ssize_t);
             on_file(
                 file,
-                // SAFETY: as the caller called.
+                // SAFETY: libc gets the caller's own arguments, which the caller guarantees are
+                // valid.
                 || unsafe { real(file, buffer, count, offset) },
                 |result, live, node| written(*result, live, node, offset, buffer),
             )
@@ -221,7 +225,8 @@ macro_rules! writes_at {
             let real = real!($name_of_parts, fn(c_int, *const iovec, c_int, off_t) -> ssize_t);
             on_file(
                 file,
-                // SAFETY: as the caller called.
+                // SAFETY: libc gets the caller's own arguments, which the caller guarantees are
+                // valid.
                 || unsafe { real(file, parts, count, offset) },
                 |result, live, node| written_from(*result, live, node, offset, parts, count),
             )
@@ -238,7 +243,7 @@ macro_rules! cuts {
             let real = real!($name, fn(c_int, off_t) -> c_int);
             on_file(
                 file,
-                // SAFETY: no memory is involved.
+                // SAFETY: the call takes no pointers.
                 || unsafe { real(file, length) },
                 |result, live, node| {
                     if let (0, Ok(length)) = (*result, u64::try_from(length)) {
@@ -252,7 +257,8 @@ macro_rules! cuts {
 
 cuts!(ftruncate c"ftruncate", ftruncate64 c"ftruncate64");
 
-/// A sync of a recorded file isn't done: whether it was asked for is all that counts.
+/// Records a sync of a recorded file, without performing it: the model only needs to know that it
+/// was requested. Other files are really synced.
 fn sync(file: c_int, call: impl FnOnce() -> c_int, op: impl FnOnce(Node) -> Op) -> c_int {
     if let Some(mut live) = recorded()
         && let Some(live) = live.as_mut()
@@ -267,49 +273,49 @@ fn sync(file: c_int, call: impl FnOnce() -> c_int, op: impl FnOnce(Node) -> Op) 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fsync(file: c_int) -> c_int {
     let real = real!(c"fsync", fn(c_int) -> c_int);
-    // SAFETY: no memory is involved.
+    // SAFETY: the call takes no pointers.
     sync(file, || unsafe { real(file) }, |node| Op::Synced { node })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fdatasync(file: c_int) -> c_int {
     let real = real!(c"fdatasync", fn(c_int) -> c_int);
-    // SAFETY: no memory is involved.
+    // SAFETY: the call takes no pointers.
     sync(file, || unsafe { real(file) }, |node| Op::Synced { node })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn sync_file_range(file: c_int, offset: off_t, count: off_t, flags: c_uint) -> c_int {
     let real = real!(c"sync_file_range", fn(c_int, off_t, off_t, c_uint) -> c_int);
-    // SAFETY: no memory is involved.
+    // SAFETY: the call takes no pointers.
     sync(file, || unsafe { real(file, offset, count, flags) }, |node| Op::RangeSynced { node })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     let real = real!(c"rename", fn(*const c_char, *const c_char) -> c_int);
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     rename_with((None, from), (None, to), || unsafe { real(from, to) })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn renameat(from_base: c_int, from: *const c_char, to_base: c_int, to: *const c_char) -> c_int {
     let real = real!(c"renameat", fn(c_int, *const c_char, c_int, *const c_char) -> c_int);
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     rename_with((base(from_base), from), (base(to_base), to), || unsafe { real(from_base, from, to_base, to) })
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mkdir(name: *const c_char, mode: mode_t) -> c_int {
     let real = real!(c"mkdir", fn(*const c_char, mode_t) -> c_int);
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     on_name(None, name, || unsafe { real(name, mode) }, made_directory)
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mkdirat(directory: c_int, name: *const c_char, mode: mode_t) -> c_int {
     let real = real!(c"mkdirat", fn(c_int, *const c_char, mode_t) -> c_int);
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     on_name(base(directory), name, || unsafe { real(directory, name, mode) }, made_directory)
 }
 
@@ -324,7 +330,7 @@ macro_rules! removes {
         #[unsafe(no_mangle)]
         unsafe extern "C" fn $function(name: *const c_char) -> c_int {
             let real = real!($name, fn(*const c_char) -> c_int);
-            // SAFETY: as the caller called.
+            // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
             on_name(None, name, || unsafe { real(name) }, Live::removed)
         }
     )*};
@@ -335,6 +341,6 @@ removes!(unlink c"unlink", rmdir c"rmdir", remove c"remove");
 #[unsafe(no_mangle)]
 unsafe extern "C" fn unlinkat(directory: c_int, name: *const c_char, flags: c_int) -> c_int {
     let real = real!(c"unlinkat", fn(c_int, *const c_char, c_int) -> c_int);
-    // SAFETY: as the caller called.
+    // SAFETY: libc gets the caller's own arguments, which the caller guarantees are valid.
     on_name(base(directory), name, || unsafe { real(directory, name, flags) }, Live::removed)
 }

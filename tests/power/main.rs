@@ -1,4 +1,4 @@
-//! Cuts the power of a disk as often as is wanted. See the crate's own essay.
+//! Runs the power-cut test for any number of disk images. `lib.rs` explains the test.
 
 #[cfg(not(madsim))]
 mod command;

@@ -1,72 +1,73 @@
-//! What must be there after a power cut: all that was acknowledged, and nothing that nobody wrote.
+//! Tracks what must survive a power cut. An image must hold everything that was acknowledged, and
+//! nothing that was never written.
 
 use std::{collections::BTreeMap, fmt::Display};
 
-/// What makes an entry: its term, and a checksum of what it holds.
+/// Identifies an entry's contents: its term, and a checksum of its payload.
 pub type Entry = (u64, u32);
 
-/// A step of the work. Once it is acknowledged, a power cut must not take it back.
+/// A step of the workload. Once it is acknowledged, a power cut must not undo it.
 #[derive(Clone, Debug)]
 pub enum Step {
     /// Open the data directory.
     Open,
     /// Save a vote of this term.
     Vote(u64),
-    /// Append entries from this index on.
+    /// Append entries to the log.
     Append {
-        /// Index of the first.
+        /// The index of the first entry.
         first: u64,
-        /// Their term.
+        /// The entries' term.
         term: u64,
-        /// Bytes of each.
+        /// The size of each entry, in bytes.
         sizes: Vec<usize>,
-        /// Their checksums.
+        /// The checksum of each entry.
         sums: Vec<u32>,
     },
-    /// Note how far the log is committed. Nobody waits for that.
+    /// Save the commit index. It need not be durable when the step ends.
     Committed(u64),
-    /// Remove this entry and all after it.
+    /// Remove entries from the end of the log.
     Truncate {
-        /// The first that goes.
+        /// The first index to remove.
         from: u64,
     },
-    /// Write a snapshot that covers all up to this index.
+    /// Write a snapshot that covers the entries up to this index.
     Snapshot(u64),
-    /// Remove this entry and all before it.
+    /// Purge the entries up to and including this index.
     Purge(u64),
 }
 
-/// What was acknowledged.
+/// The acknowledged state, which must survive a power cut.
 #[derive(Clone, Debug, Default)]
 pub struct Promise {
-    /// The last purged entry.
+    /// The index and the term of the last purged entry.
     pub purged: Option<(u64, u64)>,
-    /// By index, after the purged ones.
+    /// The entries that aren't purged, by index.
     pub entries: BTreeMap<u64, Entry>,
-    /// Term of the vote.
+    /// The term of the vote.
     pub vote: Option<u64>,
-    /// How far the log is committed.
+    /// The commit index.
     pub committed: Option<u64>,
-    /// What the snapshots cover, the newest last.
+    /// The last index of each snapshot, oldest first.
     pub snapshots: Vec<u64>,
 }
 
-/// What was found in an image.
+/// The state that was read from an image.
 #[derive(Debug)]
 pub struct Found {
-    /// Index and term of the last purged entry.
+    /// The index and the term of the last purged entry.
     pub purged: Option<(u64, u64)>,
-    /// In order.
+    /// The entries with their indexes, in order.
     pub entries: Vec<(u64, Entry)>,
-    /// Term of the vote.
+    /// The term of the vote.
     pub vote: Option<u64>,
-    /// What the newest whole snapshot covers, and whether its contents are what was written for
-    /// that index.
+    /// The last index of the newest intact snapshot, and whether its contents match those written
+    /// for that index.
     pub snapshot: Option<(u64, bool)>,
 }
 
 impl Promise {
-    /// Index of the last entry, purged or not.
+    /// The index of the last entry, purged or not.
     pub fn last(&self) -> Option<u64> {
         self.entries.keys().next_back().copied().or(self.purged.map(|(index, _)| index))
     }
@@ -77,7 +78,7 @@ impl Promise {
         entry.or_else(|| self.purged.filter(|purged| purged.0 == index).map(|(_, term)| term))
     }
 
-    /// A step was acknowledged.
+    /// Records that a step was acknowledged.
     pub fn add(&mut self, step: &Step) {
         match step {
             Step::Open => {}
@@ -99,7 +100,8 @@ impl Promise {
         }
     }
 
-    /// What was found is what must still be there once it was shown: a member tells others of it.
+    /// Treats the state found in an image as acknowledged. A restarted member reports that state to
+    /// the others, so it must survive the next power cut.
     pub fn from_found(found: &Found) -> Self {
         Self {
             purged: found.purged,
@@ -110,12 +112,12 @@ impl Promise {
         }
     }
 
-    /// Holds what was found against this. The step that was being done may have been done, or
-    /// partly where it has parts. The newest snapshot may have been torn on purpose: then the one
-    /// before it counts.
+    /// Checks that an image holds the acknowledged state. `doing` is the step that the power cut
+    /// interrupted, which may have taken effect fully, partly or not at all. `torn` says that the
+    /// newest snapshot was damaged on purpose, so the previous one must be used.
     ///
     /// # Errors
-    /// What is wrong, in a sentence.
+    /// A sentence that describes the violation.
     pub fn check(&self, doing: Option<&Step>, found: &Found, torn: bool) -> Result<(), String> {
         let mut after = self.clone();
         if let Some(step) = doing {
@@ -192,7 +194,7 @@ fn one_of<T: PartialEq + Present>(what: &str, found: T, before: T, after: T) -> 
     Err(format!("{what} {}, and {}{or} was acknowledged", found.shown(), before.shown()))
 }
 
-/// Something that may be absent, in words.
+/// Formats an optional value for a message.
 trait Present {
     fn shown(&self) -> String;
 }
@@ -233,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_and_what_was_being_done_are_right() {
+    fn acknowledged_and_interrupted_steps_are_accepted() {
         let promise = promised();
         promise.check(None, &kept(), false).unwrap();
         let appending = Step::Append { first: 6, term: 3, sizes: vec![1; 2], sums: vec![8; 2] };
@@ -250,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn every_loss_is_seen() {
+    fn every_loss_is_detected() {
         let all = kept().entries;
         let losses = [
             Found { vote: None, ..kept() },

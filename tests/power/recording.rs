@@ -1,9 +1,8 @@
-//! What was done to the files below one directory, in order, as the operating system was asked to
-//! do it.
+//! Records the system calls that change files below one directory, in order.
 //!
-//! Files and directories have numbers, so that a rename moves a number and nothing else. One
-//! recording runs at a time in a process. While one runs, the directory's syncs are noted and not
-//! done: the machine that loses its power is the recorded one.
+//! Files and directories are identified by numbers, like inodes, so a rename only moves a number. A
+//! process can run only one recording at a time. Syncs below the directory are recorded but not
+//! performed, because the power cut happens only in the model.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -18,97 +17,97 @@ use std::{
 
 use bytes::Bytes;
 
-/// A file or a directory.
+/// The number that identifies a file or a directory, like an inode number.
 pub type Node = usize;
 
-/// The directory that is recorded.
+/// The root of the recorded directory tree.
 pub const ROOT: Node = 0;
 
-/// One thing that was done.
+/// One recorded operation.
 #[derive(Clone, Debug)]
 pub enum Op {
-    /// A name appeared: a file or a directory was made.
+    /// A file or a directory was created.
     Made {
-        /// Where.
+        /// The parent directory.
         directory: Node,
-        /// The name.
+        /// The name in that directory.
         name: OsString,
-        /// What has it.
+        /// The new file or directory.
         node: Node,
-        /// It is a directory.
+        /// Whether `node` is a directory.
         is_directory: bool,
     },
-    /// A name moved within its directory, over what had the new one.
+    /// An entry was renamed within its directory, replacing any entry with the new name.
     Renamed {
-        /// Where.
+        /// The parent directory.
         directory: Node,
         /// The old name.
         from: OsString,
         /// The new name.
         to: OsString,
-        /// What has it.
+        /// The renamed file or directory.
         node: Node,
-        /// It is a directory.
+        /// Whether `node` is a directory.
         is_directory: bool,
     },
-    /// A name went.
+    /// An entry was removed from a directory.
     Removed {
-        /// Where.
+        /// The parent directory.
         directory: Node,
-        /// The name.
+        /// The removed name.
         name: OsString,
     },
     /// Bytes were written.
     Written {
         /// The file.
         node: Node,
-        /// Where in it.
+        /// The offset in the file.
         offset: u64,
-        /// What.
+        /// The bytes written.
         bytes: Bytes,
     },
-    /// A file got this length.
+    /// A file was truncated or extended.
     Cut {
         /// The file.
         node: Node,
-        /// In bytes.
+        /// The new length, in bytes.
         length: u64,
     },
     /// `fsync` or `fdatasync` of a file or a directory returned.
     Synced {
-        /// Which.
+        /// The synced file or directory.
         node: Node,
     },
-    /// `sync_file_range` returned: no sync, since neither the device's cache nor the file's length
-    /// is in it.
+    /// `sync_file_range` returned. It makes nothing durable, because it flushes neither the
+    /// device's cache nor the file's length.
     RangeSynced {
-        /// Of which file.
+        /// The file.
         node: Node,
     },
-    /// The one who works on the files says something.
+    /// A marker that the workload inserted between operations.
     Note(Note),
 }
 
-/// What the worker says of its steps.
+/// Marks the start or the end of a workload step in a recording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
     /// The next step begins.
     Begun,
-    /// It is acknowledged.
+    /// The current step is acknowledged.
     Done,
 }
 
 /// A tree of files at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
-    /// Of each directory, its names; what has them, and whether that is a directory.
+    /// Each directory's entries by name: the file or directory, and whether it is a directory.
     pub directories: HashMap<Node, BTreeMap<OsString, (Node, bool)>>,
-    /// Of each file, its bytes.
+    /// Each file's contents.
     pub files: HashMap<Node, Vec<u8>>,
 }
 
 impl Tree {
-    /// What stands below a directory.
+    /// Reads all files and directories below `root`.
     ///
     /// # Errors
     /// If it can't be read.
@@ -136,10 +135,10 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes real files of it, below an empty directory.
+    /// Writes the tree as real files into the empty directory `root`.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from the disk.
     pub fn write(&self, root: &Path) -> io::Result<()> {
         self.write_below(root, ROOT)
     }
@@ -157,7 +156,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Every file's path and bytes, by path; of a directory only its path.
+    /// Returns all paths, each with the file's contents, or with `None` for a directory.
     pub fn contents(&self) -> BTreeMap<PathBuf, Option<&[u8]>> {
         let mut found = BTreeMap::new();
         let mut open = vec![(PathBuf::new(), ROOT)];
@@ -178,16 +177,16 @@ impl Tree {
 
 /// A finished recording.
 pub struct Record {
-    /// What stood there before; all of it durable.
+    /// The tree when the recording began. All of it counts as durable.
     pub before: Tree,
-    /// What was done.
+    /// The recorded operations, in order.
     pub ops: Vec<Op>,
 }
 
-/// A recorder may stop only its own recording.
+/// A recording in progress. Dropping it stops the recording.
 pub struct Recording {
     before: Tree,
-    /// Held for as long as it runs, since there can be one only.
+    /// Keeps other recordings from starting, because a process can run only one at a time.
     _alone: MutexGuard<'static, ()>,
 }
 
@@ -200,7 +199,7 @@ fn live() -> MutexGuard<'static, Option<Live>> {
 }
 
 impl Recording {
-    /// Begins to record what is done below this directory. Waits until another recording has ended.
+    /// Starts recording the changes below this directory. Waits until another recording has ended.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -215,14 +214,14 @@ impl Recording {
         Ok(Self { before, _alone: alone })
     }
 
-    /// Puts a note between what is done.
+    /// Inserts a marker after the operations recorded so far.
     pub fn note(&self, note: Note) {
         if let Some(live) = live().as_mut() {
             live.ops.push(Op::Note(note));
         }
     }
 
-    /// Ends it.
+    /// Stops the recording, and returns it.
     pub fn end(self) -> Record {
         ACTIVE.store(false, Ordering::SeqCst);
         let ops = live().take().map(|live| live.ops).unwrap_or_default();
@@ -237,7 +236,7 @@ impl Drop for Recording {
     }
 }
 
-/// A recording that runs, as libc's stand-ins see it.
+/// The state of the running recording, which the replacements for libc's functions update.
 pub(crate) struct Live {
     root: PathBuf,
     names: HashMap<Node, BTreeMap<OsString, (Node, bool)>>,
@@ -246,16 +245,16 @@ pub(crate) struct Live {
     pub(crate) ops: Vec<Op>,
 }
 
-/// Where a path leads.
+/// A path, resolved within the recorded tree.
 pub(crate) struct Place {
-    /// The directory and the name in it; the root has none.
+    /// The parent directory and the name in it; `None` for the root.
     pub(crate) name: Option<(Node, OsString)>,
-    /// What is there.
+    /// The file or directory at the path, if there is one, and whether it is a directory.
     pub(crate) node: Option<(Node, bool)>,
 }
 
-/// Locked for the time of one call, so that what is recorded has the order in which it was done.
-/// `None` if nothing is recorded.
+/// Locks the running recording; `None` if there is none. Hold the lock for a whole call, so that
+/// operations are recorded in the order in which they happen.
 pub(crate) fn recorded() -> Option<MutexGuard<'static, Option<Live>>> {
     if !ACTIVE.load(Ordering::SeqCst) {
         return None;
@@ -264,7 +263,8 @@ pub(crate) fn recorded() -> Option<MutexGuard<'static, Option<Live>>> {
 }
 
 impl Live {
-    /// Where a path leads that was given with this directory, if that is below the root.
+    /// Resolves a path, which may be relative to the descriptor `directory`. Returns `None` if it
+    /// lies outside the recorded tree.
     pub(crate) fn place(&self, directory: Option<i32>, path: &OsStr) -> Option<Place> {
         let path = Path::new(path);
         let (mut node, rest) = match directory.and_then(|directory| self.open.get(&directory)) {
@@ -284,17 +284,17 @@ impl Live {
         Some(place)
     }
 
-    /// What an open file is.
+    /// Returns the recorded file or directory that a descriptor refers to.
     pub(crate) fn node(&self, file: i32) -> Option<Node> {
         self.open.get(&file).copied()
     }
 
-    /// A descriptor stands for something else now.
+    /// Forgets a descriptor, because it was closed or reused.
     pub(crate) fn forget(&mut self, file: i32) {
         self.open.remove(&file);
     }
 
-    /// A file was opened, and made if it wasn't there.
+    /// Records that a file was opened, and that it was created if it didn't exist.
     pub(crate) fn opened(&mut self, file: i32, place: Place, emptied: bool) {
         let node = match (place.node, place.name) {
             (Some((node, is_directory)), _) => {
@@ -309,7 +309,7 @@ impl Live {
         self.open.insert(file, node);
     }
 
-    /// A name appeared.
+    /// Records the creation of a file or directory, and returns its number.
     pub(crate) fn made(&mut self, directory: Node, name: OsString, is_directory: bool) -> Node {
         let node = self.next;
         self.next += 1;
@@ -321,7 +321,7 @@ impl Live {
         node
     }
 
-    /// A name went.
+    /// Records the removal of a file or directory.
     pub(crate) fn removed(&mut self, place: Place) {
         if let Some((directory, name)) = place.name {
             self.names.entry(directory).or_default().remove(&name);
@@ -329,7 +329,7 @@ impl Live {
         }
     }
 
-    /// A name moved.
+    /// Records a rename.
     pub(crate) fn renamed(&mut self, from: Place, to: Place) {
         let (Some((node, is_directory)), Some((directory, from)), Some((other, to))) = (from.node, from.name, to.name)
         else {

@@ -1,8 +1,8 @@
-//! A restore whose power is cut, during it or during the first start after it.
+//! Cuts the power during a restore, or during the first start after it.
 //!
-//! Until the marker of a restore is durable nothing else has been done, and the disk is as it was.
-//! From then on no server starts, and none says anything but that the restore was cut off; once the
-//! restore has said that it is done, every server has all of the backup.
+//! Until the restore's marker file is durable, nothing else is written, so the disk looks
+//! unchanged. After that, a server must refuse to start, and report an interrupted restore. Once
+//! the restore has reported success, a server must find the whole backup.
 
 use std::{
     fs,
@@ -34,16 +34,16 @@ use crate::{
 const BACKUP: &[u8] = include_bytes!("../data/released/628441e/cluster.backup");
 const REVISION_JUMP: u64 = 1_000_000;
 
-/// What the data directory was like when the restore began.
+/// The state of the data directory when the restore began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Before {
-    /// Neither it nor its parent was there.
+    /// Neither the directory nor its parent existed.
     Missing,
-    /// Somebody had just made it.
+    /// The directory had just been created, and wasn't synced yet.
     JustMade,
-    /// It was there, and empty.
+    /// The directory existed, and was empty.
     Empty,
-    /// It was there, as the root of a new file system.
+    /// The directory was the root of a new file system.
     NewVolume,
 }
 
@@ -53,18 +53,19 @@ impl Before {
     }
 }
 
-/// What a server finds.
+/// What a server finds when it starts on an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Found {
-    /// A directory like a new one.
+    /// An empty directory, as on a first start.
     Nothing,
-    /// A restore that was cut off.
+    /// An interrupted restore.
     CutOff,
-    /// All of the backup.
+    /// The whole backup.
     All,
 }
 
-/// Restores a backup, starts a disk on it, and cuts the power so many times meanwhile.
+/// Restores a backup and opens the result as a server does. Tests `cuts` power cuts at random
+/// moments of that.
 ///
 /// # Errors
 /// If the restore itself fails, before any power is cut.
@@ -111,7 +112,7 @@ pub fn run(seed: u64, cuts: usize, only: Option<usize>) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// Records a restore, and the start of a server's disk after it.
+/// Records a restore, and then a server opening the restored directory.
 async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> {
     let data = root.join(DATA);
     match before {
@@ -138,12 +139,11 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
     Ok(recording.end())
 }
 
-/// Moments of the recording after which something else is right.
+/// The positions in the recording at which the acceptable outcomes change.
 struct Moments {
-    /// The first operation that did more than to make the directory and its marker, and to sync
-    /// them.
+    /// The first operation that does more than create and sync the directory and its marker.
     marked: usize,
-    /// The restore said that it was done.
+    /// The position at which the restore reported success.
     done: usize,
 }
 
@@ -201,7 +201,7 @@ async fn tried(
     }
 }
 
-/// Starts a disk in an image as a server does.
+/// Opens an image's data directory as a server does, and classifies the result.
 async fn found(image: &Path) -> Result<Found> {
     let listen = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let settings = NodeSettings::new(CLUSTER, NODE, listen, DataPlace::Directory(image.join(DATA)));

@@ -1,5 +1,5 @@
-//! A trial: one life of a disk, from a seed, with the images that power cuts during it could leave,
-//! and what became of each.
+//! Runs a trial. It records one *life* of a disk (opening it, and a workload generated from a
+//! seed), builds images that power cuts during that life could leave, and checks each image.
 
 use std::{
     cell::RefCell,
@@ -22,11 +22,11 @@ use crate::{
     work::{self, DATA, Life, Load, Worker},
 };
 
-/// Steps of the life that begins with an image.
+/// The number of workload steps in a second life, which continues from an image.
 const SECOND_STEPS: usize = 6;
-/// Cuts in each such life.
+/// The number of power cuts that are tried in each second life.
 const SECOND_CUTS: usize = 3;
-/// One image in so many lives on.
+/// Every fourth image is used for a second life.
 const SECOND_EVERY: usize = 4;
 
 /// The parameters of a trial.
@@ -38,7 +38,8 @@ pub struct Plan {
     pub load: Load,
     /// Start with an empty database that has the small segments of former versions.
     pub small_segments: bool,
-    /// How many cuts of the first life. One in four leads to a second life, and three more images.
+    /// The number of power cuts in the first life. One in four leads to a second life, with three
+    /// more images.
     pub cuts: usize,
     /// Try only the cut with this number.
     pub only: Option<usize>,
@@ -53,20 +54,20 @@ impl Plan {
     }
 }
 
-/// A cut after which something was wrong.
+/// A power cut after which the image failed its check.
 #[derive(Clone, Debug)]
 pub struct Loss {
-    /// What was going on.
+    /// Describes the run: its seed and its workload.
     pub life: String,
-    /// The arguments of `scripts/power-cuts` that try it again.
+    /// The arguments for `scripts/power-cuts` that reproduce the failure.
     pub again: String,
-    /// Which of the cuts.
+    /// The cut's number within the trial.
     pub cut: usize,
-    /// Where the power was cut: after so many of how many operations, and what was being done.
+    /// Describes when the power was cut: the operation's position, and the step in progress.
     pub place: String,
-    /// The same of the second cut, if it was that.
+    /// Describes the second power cut, if the failure came after one.
     pub second: Option<String>,
-    /// What is wrong.
+    /// Describes the failure.
     pub what: String,
 }
 
@@ -89,20 +90,20 @@ impl fmt::Display for Loss {
     }
 }
 
-/// What came of a trial.
+/// The result of a trial.
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
-    /// Images that were opened.
+    /// The number of images that were opened.
     pub images: usize,
-    /// Those with which something was wrong.
+    /// The images that failed their check.
     pub losses: Vec<Loss>,
 }
 
-/// Tries a plan.
+/// Runs a trial.
 ///
 /// # Errors
-/// If the life itself fails, before any power is cut; or if a call was missed, so that what is
-/// recorded isn't what was done.
+/// If the workload itself fails, before any power is cut. Also if the recording missed a system
+/// call, and so doesn't match the real files.
 pub fn run(plan: Plan) -> Result<Outcome> {
     keep_quiet_in_trials();
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
@@ -119,7 +120,8 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     let mut outcome = Outcome::default();
     for (at, number) in chosen.into_iter().filter(|(_, number)| plan.only.is_none_or(|only| only == *number)) {
         let mut rng = generator(plan.seed, number);
-        // The same numbers as were drawn for the place.
+        // Repeat the draw that chose this cut's position, so that the image gets the random numbers
+        // after it.
         cuts.draw(&mut rng);
         disk.advance(at);
         let (begun, done) = cuts.notes(at);
@@ -188,9 +190,9 @@ async fn first_life(root: &Path, plan: Plan) -> Result<(Record, Life)> {
     Ok((record, life))
 }
 
-/// Moments of a recording at which to cut.
+/// The positions in a recording from which power cuts are chosen.
 pub(crate) struct Cuts {
-    /// Syncs while the disk is opened, and its end.
+    /// The syncs while the disk is being opened, and the end of the opening.
     opening: Vec<usize>,
     begun: Vec<usize>,
     done: Vec<usize>,
@@ -229,14 +231,14 @@ impl Cuts {
         }
     }
 
-    /// How many steps were begun, and how many acknowledged.
+    /// Returns how many steps had begun before position `at`, and how many were acknowledged.
     fn notes(&self, at: usize) -> (usize, usize) {
         (self.begun.partition_point(|place| *place < at), self.done.partition_point(|place| *place < at))
     }
 }
 
-/// The moment after sled has created its snapshot's file, and before it writes to it. A drawn cut
-/// seldom hits it.
+/// The moment after sled has created its snapshot's file, and before it writes to it. A random cut
+/// seldom hits that moment.
 fn half_written_snapshot(record: &Record) -> Option<usize> {
     let is_it = |op: &Op| matches!(op, Op::Made { name, .. } if name.to_string_lossy().ends_with(".generating"));
     record.ops.iter().position(is_it).map(|at| at + 1)
@@ -259,7 +261,7 @@ impl Cut<'_> {
     }
 }
 
-/// One of the plan's cuts.
+/// The test of one power cut in a plan.
 struct Trial {
     plan: Plan,
     number: usize,
@@ -271,7 +273,8 @@ impl Trial {
         Loss::of(self.plan, self.number, place, second, what)
     }
 
-    /// Makes the image of a cut, and says of which kind it is.
+    /// Writes the image for a cut. Returns its kind, and whether the newest snapshot was damaged on
+    /// purpose.
     fn make(&self, cut: &Cut<'_>, may_tear: bool, rng: &mut SmallRng) -> Result<(Kind, bool)> {
         let kind = Kind::draw(rng);
         let mut tree = cut.disk.image(kind, rng);
@@ -318,7 +321,8 @@ impl Trial {
             let mut disk = Disk::new(&record);
             disk.advance(at);
             let (begun, done) = cuts.notes(at);
-            // Until it was open, nobody had seen what the first cut left.
+            // If the second cut comes before the open has finished, nobody has seen the first cut's
+            // image yet. So the expectations of the first cut still apply.
             let (promise, doing) = if done == 0 { (cut.promise.clone(), cut.doing) } else { life.at(begun, done) };
             let second = Cut { disk: &disk, at, of: record.ops.len(), promise, doing };
             let checked = self.make(&second, false, rng).map_err(|error| error.to_string()).and_then(|(kind, _)| {
@@ -334,7 +338,7 @@ impl Trial {
         }
     }
 
-    /// Opens an image and works on it.
+    /// Opens an image, checks it, and records a further workload on it.
     async fn second_life(&self, cut: &Cut<'_>, torn: bool, rng: &mut SmallRng) -> Result<(Record, Life)> {
         let recording = Recording::begin(&self.image)?;
         let check = |found: &_| cut.promise.check(cut.doing, found, torn).map_err(|what| anyhow!(what));
@@ -358,7 +362,7 @@ impl Trial {
     }
 }
 
-/// Tries something on an image. What is wrong, if it fails or panics.
+/// Runs `attempt`, and converts an error or a panic into a description of the failure.
 pub(crate) fn caught<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T, String> {
     IN_TRIAL.set(true);
     let result = catch_unwind(AssertUnwindSafe(attempt));
@@ -369,7 +373,8 @@ pub(crate) fn caught<T>(attempt: impl FnOnce() -> Result<T>) -> Result<T, String
     }
 }
 
-/// Takes a sector out of the newest snapshot, as if the disk had lied. False if there aren't two.
+/// Damages one sector of the newest snapshot, as if the disk had lied about a sync. Returns false
+/// if there are fewer than two snapshots.
 fn tear_snapshot(tree: &mut Tree, rng: &mut SmallRng) -> bool {
     let snapshots = Path::new(DATA).join("snapshots");
     let mut node = crate::recording::ROOT;
@@ -389,10 +394,11 @@ fn tear_snapshot(tree: &mut Tree, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// As [`run`], and a life that fails is a loss, too: with a broken rule it may.
+/// Runs a trial like [`run`], but counts a failure of the workload as a loss, because a broken rule
+/// may cause one.
 ///
 /// # Errors
-/// None but what [`run`] finds wrong with the recording.
+/// Only if [`run`] finds that the recording missed a system call.
 pub fn run_broken(plan: Plan) -> Result<Outcome> {
     match run(plan) {
         Err(error) if error.to_string().starts_with("a call was missed") => bail!(error),

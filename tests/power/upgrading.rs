@@ -15,7 +15,7 @@ use crate::{
     work::wait_for_close,
 };
 
-/// One image in so many is cut again.
+/// Every fourth image gets a second power cut, during the next start.
 const SECOND_EVERY: usize = 4;
 
 /// Opens the log in `root/data` as a server does, and returns its contents.
@@ -32,8 +32,8 @@ pub fn start(root: &Path) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Upgrades a directory, and cuts the power so many times meanwhile. Of every five seeds, the first
-/// three use the released directories, and the others generate one.
+/// Upgrades a directory, and tests `cuts` power cuts at random moments of the upgrade. Of every
+/// five seeds, the first three use the released directories, and the others generate one.
 ///
 /// # Errors
 /// If the upgrade itself fails, before any power is cut.
@@ -43,7 +43,8 @@ pub fn run(seed: u64, cuts: usize, only: Option<usize>) -> Result<Outcome> {
     let (root, image) = (scratch.path().join("first"), scratch.path().join("image"));
     let commit = RELEASED.get(usize::try_from(seed % 5)?);
     let expected = match commit {
-        // The end-to-end tests compare an uncut upgrade with what the release itself returned.
+        // Take the expected contents from an upgrade without a power cut. The end-to-end tests
+        // compare those with what the release itself returned.
         Some(commit) => {
             former::released(commit, &root)?;
             replace(&image, &Tree::read(&root)?)?;
@@ -93,7 +94,8 @@ fn recorded_start(root: &Path, expected: &Contents) -> Result<Record> {
 
 /// Writes the image of a random cut, and describes the cut.
 fn cut(record: &Record, image: &Path, rng: &mut SmallRng) -> Result<String> {
-    // The last operations end the move, and decide whether the tail is gone.
+    // Aim a quarter of the cuts at the last operations, which finish the upgrade and delete the
+    // tail.
     let end = record.ops.len();
     let at =
         if rng.random_bool(0.25) { end.saturating_sub(rng.random_range(0..16)) } else { Cuts::of(record).draw(rng) };
@@ -128,7 +130,8 @@ mod tests {
         assert!(contents != first_tail);
         let tail = fs::read(data.join("log.tail")).unwrap();
         expect(root.path(), &contents).unwrap();
-        // A tail that has moved already changes nothing, nor does one that was never used.
+        // Neither a tail that is already in the database, nor one that was never used, changes the
+        // log.
         for tail in [tail, vec![0; 4096]] {
             fs::write(data.join("log.tail"), tail).unwrap();
             expect(root.path(), &contents).unwrap();
@@ -142,7 +145,8 @@ mod tests {
             ("missing", Vec::clear),
             ("cut short", |tail| tail.truncate(4096)),
             ("batch", |tail| tail.fill(0)),
-            // In each of the two segments: one leaves a gap, and the other an early end.
+            // Damage each of the two segments. One case leaves a gap in the batches, and the other
+            // ends them early.
             ("batch", |tail| tail[30] ^= 1),
             ("batch", |tail| tail[(4 << 20) + 30] ^= 1),
         ];

@@ -1,5 +1,5 @@
-//! The work during which the power is cut: a member's disk, opened and used as raft uses it, with
-//! everything drawn from a seed.
+//! The workload during which the power is cut. It opens a member's disk, and uses it as raft does.
+//! A seed determines all its choices.
 
 use std::{
     fs::File,
@@ -29,27 +29,27 @@ pub const CLUSTER: u64 = 7;
 /// The member's id.
 pub const NODE: u64 = 1;
 
-/// The data directory below the recorded one. Its parent is made along with it, as on a machine
-/// where nothing was set up.
+/// The data directory's path below the recorded directory. Its parent is created too, as on a new
+/// machine.
 pub const DATA: &str = "var/ringfence";
 
 /// The kind of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Of every size, mostly small, one or a few at a time, with votes, truncations, snapshots and
-    /// purges in between.
+    /// Entries of every size, mostly small and a few at a time, mixed with votes, truncations,
+    /// snapshots and purges.
     Mixed,
     /// Batches that fill several segments of the database at once.
     Bulk,
-    /// Hundreds of kilobytes each.
+    /// Entries of hundreds of kilobytes each.
     Large,
-    /// Up to hundreds of small ones at a time, as a follower gets them when it catches up. Rule 5
-    /// allows the most changes between two syncs then.
+    /// Up to hundreds of small entries at a time, as when a follower catches up. With these, the
+    /// write budget (rule 5 in `sled.rs`) allows the most changes between two syncs.
     Small,
 }
 
 impl Load {
-    /// How many steps a life takes.
+    /// The number of steps in one run of this load.
     fn steps(self) -> usize {
         match self {
             Self::Mixed | Self::Small => 80,
@@ -78,12 +78,12 @@ fn mixed_size(rng: &mut SmallRng) -> usize {
     }
 }
 
-/// The next step that raft could take.
+/// Picks a random step that raft could take next.
 pub fn next(load: Load, promise: &Promise, rng: &mut SmallRng) -> Step {
     let last = promise.last();
     let first = promise.entries.keys().next().copied();
     let covered = promise.snapshots.last().copied();
-    // All of a bulk load is batches: the few steps are large enough.
+    // A bulk load only appends, because it has just a few, large steps.
     match if load == Load::Bulk { 100 } else { rng.random_range(0..100) } {
         0..10 => return Step::Vote(promise.vote.unwrap_or(0) + 1),
         10..25 => {
@@ -94,7 +94,7 @@ pub fn next(load: Load, promise: &Promise, rng: &mut SmallRng) -> Step {
             }
         }
         25..32 => {
-            // Never what is committed.
+            // Truncate only entries that aren't committed.
             let from = promise.committed.max(first).map(|index| index + 1);
             if let (Some(from), Some(last)) = (from, last)
                 && from <= last
@@ -137,7 +137,7 @@ fn put(key: &str, seed: u64, bytes: usize) -> Entry {
     Entry { clock_ms: 1, wall_ms: 1, requests: vec![command.into()] }
 }
 
-/// The entry of this place, which no other place has.
+/// Builds an entry whose contents are unique to this index and term.
 fn entry(index: u64, term: u64, bytes: usize) -> Proposal {
     Proposal::new(&put("key", index << 20 ^ term, bytes)).expect("what was encoded can be decoded")
 }
@@ -146,8 +146,8 @@ fn sum(proposal: &Proposal) -> u32 {
     crc32fast::hash(&proposal.bytes)
 }
 
-/// The state that a snapshot up to this index holds. It doesn't follow from the entries, which
-/// would take long; what counts is that it is another for each index.
+/// Builds the state for a snapshot up to this index. Applying the entries would be slow, so the
+/// state is synthetic: it only has to differ for each index.
 fn state(index: u64) -> State {
     let mut state = State::default();
     let bytes = usize::try_from(index * 7919 % 300_000).unwrap_or(0);
@@ -159,15 +159,15 @@ fn hash(state: &State) -> Result<u64> {
     Ok(state.read(&Stats).map_err(|refusal| anyhow!("{refusal}"))?.hash)
 }
 
-/// Works on a member's disk.
+/// Runs workload steps on a member's disk.
 pub struct Worker {
     disk: Disk,
-    /// What it has acknowledged.
+    /// The state that has been acknowledged so far.
     pub promise: Promise,
 }
 
 impl Worker {
-    /// Opens the data directory below this one, as a node does.
+    /// Opens the data directory below `root`, as a node does.
     ///
     /// # Errors
     /// If it is damaged.
@@ -212,10 +212,10 @@ impl Worker {
         Ok(found)
     }
 
-    /// Takes a step, which is durable when this returns.
+    /// Performs a step. When this returns, the step counts as acknowledged.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from the disk.
     pub async fn take(&mut self, step: &Step) -> Result<()> {
         let log = &mut self.disk.log;
         match step {
@@ -273,17 +273,18 @@ pub fn wait_for_close(data: &Path) -> Result<()> {
     Ok(File::open(data.join("log/db"))?.lock()?)
 }
 
-/// A life that was recorded.
+/// The steps of one recorded run, from opening the disk to closing it.
 #[derive(Default)]
 pub struct Life {
-    /// What was there when it began.
+    /// The acknowledged state at the start of the run.
     pub before: Promise,
-    /// The steps, of which notes in the recording tell the beginning and the end.
+    /// The steps. Markers in the recording show where each begins and ends.
     pub steps: Vec<Step>,
 }
 
 impl Life {
-    /// What was acknowledged, and what was being done, after so many notes.
+    /// Returns the acknowledged state and the step in progress, after `begun` steps have begun and
+    /// `done` have finished.
     pub fn at(&self, begun: usize, done: usize) -> (Promise, Option<&Step>) {
         let mut promise = self.before.clone();
         for step in &self.steps[..done] {
@@ -292,11 +293,11 @@ impl Life {
         (promise, (begun > done).then(|| &self.steps[done]))
     }
 
-    /// Opens the disk below this directory, as [`Worker::open`], and works on it. `check` gets to
-    /// see what is there at first.
+    /// Opens the disk below `root` with [`Worker::open`], and runs the workload on it. `check`
+    /// first receives the disk's initial contents.
     ///
     /// # Errors
-    /// What the disk, or the check, says.
+    /// Any error from the disk or from `check`.
     pub async fn live(
         root: &Path,
         recording: &Recording,
@@ -323,7 +324,7 @@ impl Life {
     }
 }
 
-/// A step in a few words.
+/// Describes a step in a few words.
 pub fn brief(step: &Step) -> String {
     match step {
         Step::Append { first, sizes, .. } => {

@@ -72,13 +72,13 @@ fn sync(call: c_long, file: c_int) -> c_int {
     unsafe { libc::syscall(call, file) as c_int }
 }
 
-/// As libc's.
+/// Replaces libc's `fsync`, with the delay or failure that the control file asks for.
 #[unsafe(no_mangle)]
 pub extern "C" fn fsync(file: c_int) -> c_int {
     sync(libc::SYS_fsync, file)
 }
 
-/// As libc's.
+/// Replaces libc's `fdatasync`, with the delay or failure that the control file asks for.
 #[unsafe(no_mangle)]
 pub extern "C" fn fdatasync(file: c_int) -> c_int {
     sync(libc::SYS_fdatasync, file)

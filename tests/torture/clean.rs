@@ -25,7 +25,7 @@ pub fn networks(name: &str) {
         return;
     }
     for pid in net::processes(name) {
-        // This run has started every process in its networks.
+        // Killing is safe: every process in these networks was started by this run.
         if let Some(process) = Process::of(pid) {
             drop(process.signal(Signal::KILL));
         }

@@ -31,9 +31,9 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The largest cluster that the simulation's schedules draw.
 const SERVERS_MAX: u8 = 5;
 const CLIENTS_MAX: u8 = 16;
-/// The approximate time that a round takes besides its faults.
+/// The approximate time that a round needs in addition to its phase with faults.
 const ROUND_OVERHEAD: Duration = Duration::from_secs(30);
-/// The shortest useful time with faults.
+/// The shortest phase with faults that is worth running, in seconds.
 const SECONDS_MIN: u64 = 15;
 /// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
@@ -193,7 +193,7 @@ impl Torture<'_> {
         Ok(())
     }
 
-    /// The seconds with faults in the next round; `None` if the run is over.
+    /// The length of the next round's fault phase, in seconds; `None` if the run is over.
     fn seconds(&self) -> Option<u32> {
         let usual = self.arguments.seconds;
         if let Some(rounds) = self.arguments.rounds {

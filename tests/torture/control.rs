@@ -9,9 +9,9 @@ use std::{
 
 use anyhow::{Context, Result};
 
-/// The variable in which the library finds the file.
+/// The environment variable that gives the library the control file's path.
 pub const VARIABLE: &str = "TORTURE_CONTROL";
-/// The library's file, beside this program.
+/// The library's file name. It lies in the same directory as this program.
 const LIBRARY: &str = "libringfence_torture_shim.so";
 
 /// The faults of one server's disk and clock.

@@ -13,8 +13,7 @@ use crate::net::run;
 
 /// Each disk's size: more than a server needs in a round, but small enough to fill quickly.
 const SIZE_MIB: u64 = 96;
-/// The servers' disk reserve. The default is larger than these disks, which would always count as
-/// full.
+/// The servers' disk reserve. With the default reserve, these small disks would count as full.
 pub const RESERVE_BYTES: u64 = 8 << 20;
 /// The file that fills a disk. It lies beside the server's files, and the server ignores it.
 const BALLAST: &str = "ballast";
@@ -63,7 +62,7 @@ impl Disk {
         Ok(Self { at: at.to_owned(), kind })
     }
 
-    /// Whether it can be filled.
+    /// Whether the disk is a small file system of its own, which can be filled.
     #[must_use]
     pub fn is_small(&self) -> bool {
         self.kind != Kind::Directory

@@ -13,7 +13,7 @@ const CONTROLLED: &[&str] = &["slow-sync", "failing-sync", "clock"];
 const ROOT: &[&str] =
     &["alone", "deaf", "mute", "split", "bridge", "flap", "slow", "swizzle", "stranded", "lost", "full-disk"];
 
-/// The facilities that this run has.
+/// The facilities for injecting faults that are available to this run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Means {
     /// Private networks and disks.
@@ -27,7 +27,8 @@ pub struct Means {
 pub fn can(timed: &Timed, means: Means) -> bool {
     let kind = timed.fault.kind();
     let of_client = matches!(timed.fault, Fault::Clock { node: Machine::Client(_), .. });
-    // An election is the only internal event that we see quickly enough from outside.
+    // Some faults are triggered by an event inside a server. Of those events, only an election is
+    // visible from outside quickly enough.
     let in_time = !matches!(timed.when, When::On { happening, .. } if happening != Happening::Led);
     let possible = PROCESSES.contains(&kind)
         || (means.root && ROOT.contains(&kind))

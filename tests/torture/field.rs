@@ -95,7 +95,7 @@ impl Field {
         listeners.retain(|listener| listener.send((now, server, happening)).is_ok());
     }
 
-    /// The log's watcher has received everything up to this revision.
+    /// Records that the log's watchers have received everything up to this revision.
     pub fn told(&self, revision: u64) {
         self.told_up_to.fetch_max(revision, Ordering::Relaxed);
     }

@@ -20,8 +20,8 @@ use crate::net::{self, Host, Net};
 pub struct Wanted {
     /// Links that are cut.
     pub cut: BTreeSet<Link>,
-    /// The senders whose packets get lost, and how many in a thousand. Several entries apply
-    /// together.
+    /// The senders whose packets are dropped at random, each with its loss rate in thousandths.
+    /// Several entries apply together.
     pub lost: Vec<(Of, u32)>,
 }
 
@@ -59,9 +59,9 @@ pub struct Firewall {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The rules that are in force.
+    /// Each server's current rules.
     rules: BTreeMap<u64, String>,
-    /// The counts of rules that have been replaced.
+    /// The packets that earlier rules dropped before they were replaced.
     before: Dropped,
 }
 
@@ -150,7 +150,7 @@ fn rules(id: u64, wanted: &Wanted) -> String {
     rules
 }
 
-/// Reads counters as `iptables-save -c` shows them.
+/// Parses the packet counters in the output of `iptables-save -c`.
 fn read(id: u64, text: &str) -> Dropped {
     let own = Machine::Server(id);
     let mut dropped = Dropped::default();

@@ -78,7 +78,7 @@ impl Machine {
         &self.handle
     }
 
-    /// Blocks all its tasks. Returns false if it was frozen already.
+    /// Blocks all of the machine's tasks. Returns false if it was already frozen.
     pub fn freeze(&self) -> bool {
         let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), true);
         if !before {
@@ -88,7 +88,7 @@ impl Machine {
         !before
     }
 
-    /// Lets its tasks continue. Returns whether it was frozen.
+    /// Lets the machine's tasks continue. Returns whether it was frozen.
     pub fn thaw(&self) -> bool {
         let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), false);
         self.freezer.thawed.notify_all();
@@ -99,7 +99,7 @@ impl Machine {
     pub fn end(&self) {
         self.thaw();
         let Some(running) = self.running.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
-        // It may have ended already.
+        // Ignore a send error: the machine's thread may have ended already.
         let _ = running.end.send(());
         // One of the machine's own tasks may drop it last, and a thread can't join itself.
         if running.thread.thread().id() != thread::current().id() {

@@ -25,7 +25,7 @@ const PEER_PORT: u16 = 7611;
 /// The owner of a network namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
-    /// A server or a client, which faults cut off.
+    /// A server or a client, which faults can cut off.
     Machine(Machine),
     /// The watcher, which no fault cuts off.
     Watcher,
@@ -142,7 +142,7 @@ pub fn address(host: Host) -> Ipv4Addr {
     }
 }
 
-/// Servers as members of one cluster.
+/// Returns the member settings for this many servers, with their addresses in the private network.
 #[must_use]
 pub fn members(servers: u8) -> Vec<MemberSettings> {
     let member = |id: u64| {

@@ -38,8 +38,8 @@ use crate::{
 
 /// The timeout for a new cluster's first election.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
-/// The timeout for one of each operation after a majority is healed. It is twice the simulation's,
-/// because other programs share this machine.
+/// After a majority is healed, every kind of operation must succeed within this time. It is twice
+/// the simulation's limit, because other programs share this machine.
 const WORKS_WITHIN: Duration = Duration::from_secs(120);
 /// The timeout for all servers to reach the same state after everything is healed.
 const SAME_WITHIN: Duration = Duration::from_secs(120);
@@ -102,8 +102,8 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     verdict.broken.extend(wrong);
     verdict.broken.sort_by_key(|broken| broken.at);
     let mut figures = Figures::of(&history, &BTreeMap::new());
-    // Correct two figures. Status reports were recorded as installed snapshots, and only the
-    // clients' calls show opened sessions.
+    // Correct two statistics. Status reports were recorded as installed snapshots, which they
+    // aren't. Opened sessions are visible only in the clients' calls.
     figures.snapshots_installed = 0;
     figures.sessions_opened = figures.operations.get("open session").map_or(0, |endings| endings.ok);
     figures.lives = round.field.servers.lives();
@@ -153,8 +153,8 @@ fn controls(plan: &Plan) -> Result<BTreeMap<u64, Control>> {
     ids.map(|id| Ok((id, Control::make(control_file(plan, id))?))).collect()
 }
 
-/// Gives the servers the three kinds of disk in turn, if we are root. Each seed starts with another
-/// kind.
+/// If we are root, gives the servers the three kinds of disk in rotation. The seed decides which
+/// kind comes first.
 fn disks(plan: &Plan, cluster: &Cluster) -> Result<BTreeMap<u64, Disk>> {
     let mut disks = BTreeMap::new();
     for node in cluster.nodes() {
@@ -211,7 +211,8 @@ impl Round {
             None => Err("nobody leads".to_owned()),
         })
         .await;
-        // Raising the level makes the first revision. A client's write must not come before it.
+        // Wait until the cluster has raised its feature level. That must be revision 1, so no
+        // client may write before it.
         self.in_time("a new cluster has its feature level", LEADS_WITHIN, || {
             let newest = |history: &History| history.applied.iter().map(|applied| applied.revision).max();
             match self.testbed.recorder().read(newest) {
@@ -251,7 +252,8 @@ impl Round {
         let told = self.scroll.told();
         let entries = recorder.read(|history| watched_log::entries(&told, &history.calls));
         let known = recorder.read(|history| watched_log::known(history, &self.scroll.heard()));
-        // With the end of the log missing, the checkers would report false failures.
+        // Add the log only if it is complete. With its end missing, the checkers would report false
+        // failures.
         if self.scroll.whole() >= last {
             for (index, entry) in entries {
                 recorder.entry(index, entry);

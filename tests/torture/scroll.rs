@@ -32,7 +32,7 @@ pub struct Scroll {
 #[derive(Debug)]
 struct Received {
     told: ByRevision,
-    /// Every revision up to this one has reached at least one watch.
+    /// The highest revision up to which every revision has reached at least one watch.
     whole: u64,
     /// The times at which the watches learned of revisions.
     heard: Vec<(Time, u64)>,
@@ -82,7 +82,8 @@ impl Received {
         }
     }
 
-    /// Records one revision from a follower that had received all up to `before`.
+    /// Records a revision that a follower received. `before` is the last revision that it had
+    /// received until then.
     fn revision(&mut self, at: Time, who: u64, before: u64, changes: Vec<Change>) {
         let Some(revision) = changes.first().map(|change| change.version.revision) else { return };
         if revision != before + 1 {
@@ -107,8 +108,8 @@ impl Received {
     }
 
     fn reached(&mut self, revision: u64) {
-        // This misses no revision: followers start at the first one, and resume only after one that
-        // some follower has received.
+        // Advancing by one skips no revision: followers start at the first revision, and resume
+        // only after a revision that some follower has received.
         if revision == self.whole + 1 {
             self.whole = revision;
         }

@@ -42,11 +42,11 @@ struct Inner {
 struct Life {
     /// Held by the task that acts on the server.
     turn: Turns<()>,
-    /// How often it was started.
+    /// The number of times that the server was started.
     number: AtomicU32,
-    /// It should be running.
+    /// Whether the server should be running.
     up: AtomicBool,
-    /// Its disk was full or failed since its last start, so it may exit by itself.
+    /// The server's disk was full or failed since its last start, so it may exit by itself.
     excused: AtomicBool,
 }
 
@@ -71,13 +71,13 @@ impl Servers {
         self.inner.cluster.nodes().iter().map(|node| (node.id(), node.endpoint())).collect()
     }
 
-    /// Whether it should be running, paused or not.
+    /// Whether the server should be running, paused or not.
     #[must_use]
     pub fn is_up(&self, id: u64) -> bool {
         self.inner.lives.get(&id).is_some_and(|life| life.up.load(Ordering::Relaxed))
     }
 
-    /// How often it was started.
+    /// The number of times that the server was started.
     #[must_use]
     pub fn life(&self, id: u64) -> u32 {
         self.inner.lives.get(&id).map_or(0, |life| life.number.load(Ordering::Relaxed))
@@ -91,8 +91,9 @@ impl Servers {
 
     /// Starts a server if it isn't running and `may` allows it. Returns whether it was started.
     ///
-    /// `may` is called under the server's lock, after the previous exit was checked and the excuse
-    /// was cleared. So a concurrent disk fault is either seen by `may`, or excuses the new process.
+    /// `may` is called under the server's lock, after the previous exit was checked and the
+    /// `excused` flag was cleared. So a concurrent disk fault is either seen by `may`, or excuses
+    /// the new process.
     pub async fn boot(&self, id: u64, may: impl FnOnce() -> bool) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -124,7 +125,7 @@ impl Servers {
         self.end_surely(id, true).await
     }
 
-    /// Ends a server in a task of its own, because the caller may be cancelled.
+    /// Ends a server in a separate task, so that cancelling the caller can't interrupt it.
     async fn end_surely(&self, id: u64, asks: bool) -> bool {
         let servers = self.clone();
         tokio::spawn(async move { servers.end(id, asks).await }).await.unwrap_or(false)
@@ -146,7 +147,7 @@ impl Servers {
             && node.condition() != Process::Gone
         {
             self.note(format!("server {id}: {error}"));
-            // It is still there, so kill it.
+            // The server is still running, so kill it.
             if let Err(error) = node.kill().await {
                 self.note(format!("server {id}: {error}"));
             }
@@ -193,8 +194,8 @@ impl Servers {
         }
     }
 
-    /// Records a server's unnoticed exit, as a failure unless it is excused. The caller holds the
-    /// server's lock.
+    /// If the server has exited by itself, records that. It is a failure unless a disk fault
+    /// excuses it. The caller holds the server's lock.
     async fn check_exit(&self, id: u64, node: &Node, life: &Life) {
         if !life.up.load(Ordering::Relaxed) || node.condition() != Process::Gone {
             return;
@@ -262,7 +263,7 @@ impl Servers {
 mod tests {
     use super::*;
 
-    /// One server that exits as soon as it starts.
+    /// Builds a cluster of one server that exits as soon as it starts.
     fn short_lived() -> Result<(tempfile::TempDir, Servers), Box<dyn std::error::Error>> {
         let directory = tempfile::tempdir()?;
         let cluster = Cluster::builder().nodes(1).directory(directory.path()).binary("/bin/false").build()?;
@@ -280,12 +281,14 @@ mod tests {
         assert!(servers.boot(1, || true).await);
         servers.excuse(1);
         gone(&servers).await?;
-        // The exit is still unnoticed when a second disk fault ends, while the first continues.
+        // Two disk faults overlap. The second one ends and tries to restart the server before its
+        // exit was noticed, while the first continues.
         assert!(!servers.boot(1, || false).await);
         servers.look().await;
         assert_eq!((servers.notes().len(), servers.wrong()), (1, Vec::new()));
 
-        // The next process has no excuse, even if its exit is noticed only at the following start.
+        // The next process had no disk fault, so its exit is a failure, even if it is noticed only
+        // at the following start.
         assert!(servers.boot(1, || true).await);
         gone(&servers).await?;
         assert!(servers.boot(1, || true).await);

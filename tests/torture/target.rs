@@ -179,7 +179,7 @@ impl Target for ProcessTarget {
             return self.shape(server, &["del", "dev", LINK, "root"]).await;
         };
         self.inner.slow.lock().unwrap_or_else(PoisonError::into_inner).insert(server);
-        // Choose the rate at which a full packet takes about that long.
+        // Choose the bandwidth at which sending a full packet takes about the requested delay.
         let rate = format!("{}kbit", (12_000 / by.as_millis().max(1)).clamp(64, 4_000));
         let shape = ["replace", "dev", LINK, "root", "tbf", "rate", &rate, "burst", "3000", "latency", "2s"];
         self.shape(server, &shape).await
@@ -267,8 +267,8 @@ impl Target for ProcessTarget {
 
     async fn special(injection: &Injection<Self>, fault: &Fault, _: Option<Server>, record: Record) {
         record.effective(match fault {
-            // A real clock's rate can't be changed here, so make the wall clock jump by `ppm`
-            // seconds instead, forward or back.
+            // A real clock's rate can't be changed here. Instead, shift the wall clock forward or
+            // back, treating `ppm` as a number of seconds.
             Fault::Clock { node: Machine::Server(server), ppm } => {
                 injection.target.control(*server, |faults| faults.ahead_ms = ppm * 1000)
             }

@@ -23,8 +23,8 @@ use super::{
     types::{Addresses, LogId, TypeConfig},
 };
 
-/// The number of entries that a learner may lack and still be promoted: it catches up within a
-/// heartbeat or two.
+/// Maximum replication lag, in entries, at which a learner may be promoted. It catches up on that
+/// many within a heartbeat or two.
 const PROMOTION_LAG_MAX: u64 = 1000;
 /// How long a newly added learner may take to receive its first entries.
 const FIRST_ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ pub type Instant = <Runtime as AsyncRuntime>::Instant;
 pub struct Lag {
     /// The number of entries that the member lacks.
     pub entries: u64,
-    /// The member has acknowledged entries since this node became leader.
+    /// Whether the member has acknowledged any entries since this node became leader.
     has_acknowledged: bool,
 }
 
@@ -237,9 +237,10 @@ impl Administrator {
         Err(AdminError::QuorumAtRisk { id, reachable: answer.len() as u64, needed: needed as u64, silent })
     }
 
-    /// Sends a heartbeat to all members, and waits up to [`Administrator::patience`] for `enough`
-    /// of `these` to answer. Returns those that answered; this node always counts as answering.
-    /// Earlier answers don't count, because a member may have died since. Cancel safe.
+    /// Sends a heartbeat to all members, and waits up to [`Administrator::patience`] until `enough`
+    /// of the members in `these` have answered. Returns those that answered; this node always
+    /// counts as answering. Earlier answers don't count, because a member may have died since.
+    /// Cancel safe.
     async fn ask(&self, these: &BTreeSet<u64>, enough: usize) -> BTreeSet<u64> {
         let asked = Instant::now();
         let answer = || &self.acknowledged(|sent| sent >= asked) & these;
@@ -260,8 +261,8 @@ impl Administrator {
         answer()
     }
 
-    /// On the leader, returns this node and the members whose newest acknowledged message has a
-    /// send time that satisfies `at`.
+    /// On the leader, returns this node, and each member whose newest acknowledged message was sent
+    /// at a time for which `at` returns true.
     pub fn acknowledged(&self, at: impl Fn(Instant) -> bool) -> BTreeSet<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -321,8 +322,9 @@ impl Administrator {
         let changing = self.raft.change_membership_if(change, false, unchanged);
         match Runtime::timeout(self.timeout, changing).await {
             Ok(Ok(_)) => Ok(()),
-            // A mismatch for another log id comes from openraft's own check between the two steps,
-            // when the change is half done.
+            // A mismatch for our own log id means that another change came first. A mismatch for
+            // any other id comes from openraft's check between the two steps, when our change is
+            // half done.
             Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )))) if expected == configuration => Err(AdminError::Busy),
@@ -331,7 +333,8 @@ impl Administrator {
         }
     }
 
-    /// Transfers leadership and returns the new leader, which the caller may not know yet.
+    /// Transfers leadership. The result names the new leader, because the caller may not have heard
+    /// of it yet.
     async fn transfer(&self, id: u64) -> Result<AdminDone, AdminError> {
         let me = *self.raft.node_id();
         let voters = self.voters();

@@ -26,7 +26,8 @@ impl Alarms {
         self.insert(member, alarm, None);
     }
 
-    /// Raises an alarm about an event. It ends after `lasts`, unless the event repeats.
+    /// Raises an alarm about a single event. The alarm ends after `lasts`, unless the event
+    /// repeats.
     pub fn raise_for(&self, lasts: Duration, member: u64, alarm: Alarm) {
         self.insert(member, alarm, Some(Instant::now() + lasts));
     }

@@ -1,8 +1,8 @@
 //! Checks a whole data directory without a server: its identity, log, marks and snapshots.
 //!
 //! Nothing in the directory is changed. sled writes when it opens, so the log is copied, and the
-//! copy is opened. Damage doesn't end the check: everything that can be read is. The server reaches
-//! its verdict with the same code.
+//! copy is opened. The check continues after it finds damage, and reads everything that is
+//! readable. The server reaches its verdict with the same code.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -36,7 +36,7 @@ const QUARANTINE: &str = "move the directory away, and start the member with an 
 /// Why nothing could be checked. The message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
-    /// It isn't a data directory.
+    /// The path isn't a data directory.
     #[error("{path} is not the data directory of a member: {what}; pass the directory that is set as data_dir", path = .path.display())]
     NotData {
         /// The path to check.
@@ -44,16 +44,16 @@ pub enum CheckError {
         /// The missing part.
         what: String,
     },
-    /// A server has it open.
+    /// A running server has the directory open.
     #[error(transparent)]
     InUse(StartError),
-    /// This user may not read it.
+    /// This user may not read the directory.
     #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
     Denied(PathBuf),
-    /// It can't be read, or the log can't be copied.
+    /// A file can't be read, or the log can't be copied.
     #[error("{path}: {error}; check that it may be read, and that there is space for the copy (set TMPDIR to use another directory)", path = .path.display())]
     Io {
-        /// Which file.
+        /// The file that caused the error.
         path: PathBuf,
         /// The operating system's error.
         error: io::Error,
@@ -83,41 +83,42 @@ pub struct Damage {
 /// An intact snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
-    /// Its name.
+    /// The file's name.
     pub name: String,
-    /// The last entry in it.
+    /// The index of the last entry that the snapshot covers.
     pub index: u64,
-    /// Its revision.
+    /// The revision of the snapshot's state.
     pub revision: u64,
-    /// Its keys.
+    /// The number of keys in the snapshot.
     pub keys: u64,
-    /// Bytes of the file.
+    /// The file's size in bytes.
     pub bytes: u64,
 }
 
 /// The result of a check.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
-    /// Nothing was stored yet: the very first start was cut off, and the next one begins anew.
+    /// The directory holds no data yet: the very first start was interrupted, and the next start
+    /// begins from scratch.
     pub unused: bool,
     /// The cluster's id; 0 if that can't be read.
     pub cluster: u64,
     /// The node's id; 0 if that can't be read.
     pub node: u64,
-    /// Bytes of the log that were copied.
+    /// The size of the log's temporary copy, in bytes.
     pub copied_bytes: u64,
-    /// Entries in the log.
+    /// The number of entries in the log.
     pub entries: u64,
-    /// The last entry in the log, or in what was purged; 0 if there is none.
+    /// The index of the last entry, even if it was purged; 0 if there is none.
     pub last_index: u64,
-    /// The term of the vote.
+    /// The term of the stored vote.
     pub term: u64,
-    /// The last entry that was purged.
+    /// The index of the last purged entry.
     pub purged_index: u64,
-    /// Whole snapshots, oldest first.
+    /// The intact snapshots, oldest first.
     pub snapshots: Vec<Snapshot>,
-    /// A server refuses to start on this directory. It does start with a quarantine, or with a
-    /// damaged snapshot that it can do without.
+    /// Whether a server would refuse to start on this directory. A quarantine doesn't prevent a
+    /// start, and neither does a damaged snapshot that the server doesn't need.
     pub refused: bool,
     /// The member is quarantined. A server starts on this directory, but neither serves nor votes.
     pub quarantined: bool,
@@ -125,7 +126,7 @@ pub struct Report {
     pub damage: Vec<Damage>,
 }
 
-/// Checks a data directory. The log is copied under `copies`. Blocks.
+/// Checks a data directory. The log is copied into the directory `copies`. This call blocks.
 ///
 /// # Errors
 /// See [`CheckError`]. Damage isn't an error: it is in the report.
@@ -140,13 +141,14 @@ pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
 pub(crate) struct Examined {
     /// The result.
     pub report: Report,
-    /// The open copy of the log, if that is intact.
+    /// The open copy of the log; `None` if the log is damaged.
     pub log: Option<DiskEngine>,
-    /// Keeps servers from starting on the directory.
+    /// The directory's lock, which keeps servers from starting on it.
     pub lock: Option<File>,
 }
 
-/// As [`check`], for a caller that goes on to read the directory.
+/// Checks a directory like [`check`], and also returns its lock and the open log, for a caller that
+/// reads the data afterwards.
 pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
     let own = contents(directory)?;
     let lock = lock(directory)?;
@@ -198,7 +200,7 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     }
 }
 
-/// Describes an error in the log's copy with the original's paths.
+/// Converts an error about the log's temporary copy into a flaw that names the original files.
 fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
     let (copy, log) = (copies.join("log"), directory.join("log"));
     let flaw = Flaw::of(error, &log.join("db")).unwrap_or_else(|| Flaw::new(&log.join("db"), &error.to_string()));
@@ -221,7 +223,7 @@ fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     }
 }
 
-/// Copies the log's files that exist, and returns their bytes.
+/// Copies those of the log's files that exist, and returns their total size in bytes.
 fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
     let mut bytes = 0;
     for name in ["log", "log.tail", "log.synced"] {

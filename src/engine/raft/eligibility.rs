@@ -1,8 +1,8 @@
 //! Decides, in one place, whether this node may lead or be elected. A full or stalled disk rules
 //! out both. The node also may not lead while no majority answers it.
 //!
-//! The rest of the server doesn't treat an ineligible leader as leader. Its clock stops, so that no
-//! session loses its lease to a disk or network fault.
+//! The rest of the server doesn't treat an ineligible leader as leader. The cluster's clock then
+//! stops, so that no session loses its lease to a disk or network fault.
 
 use std::{pin::pin, sync::Arc};
 
@@ -72,8 +72,8 @@ impl Eligibility {
         !self.inner.free_space.is_full() && !self.inner.stall.is_unsteady()
     }
 
-    /// Returns the leader heard from during a disk stall. Raft doesn't know that leader yet,
-    /// because it still waits for the vote to be saved.
+    /// While the disk is stalled, returns the leader whose messages have arrived since. Raft
+    /// doesn't know that leader yet, because it still waits for the vote to be saved.
     pub fn leader_heard_during_stall(&self) -> Option<u64> {
         if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
     }
@@ -93,8 +93,8 @@ impl Eligibility {
         }
     }
 
-    /// Calls `check` now and whenever eligibility may have changed, until it returns a value. Cancel
-    /// safe.
+    /// Calls `check` now, and again whenever eligibility may have changed, until it returns a
+    /// value. Cancel safe.
     pub async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
             let (mut free_space, mut stall) = (pin!(self.inner.free_space.changed()), pin!(self.inner.stall.changed()));

@@ -27,12 +27,12 @@ impl Failure {
         self.end(Ending { message, full: false });
     }
 
-    /// Like [`Failure::set`], for a full disk.
+    /// Records a fatal error like [`Failure::set`], and marks it as caused by a full disk.
     pub fn set_full(&self, message: String) {
         self.end(Ending { message, full: true });
     }
 
-    /// Like [`Failure::set`], for an I/O error. `what` describes the operation that failed.
+    /// Records an I/O error like [`Failure::set`]. `what` describes the operation that failed.
     pub fn set_by_disk(&self, what: &str, error: &io::Error) {
         self.end(Ending { message: format!("{what}: {error}"), full: is_full(error) });
     }

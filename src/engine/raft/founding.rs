@@ -29,9 +29,10 @@ use super::{
 
 /// The pause between two rounds of status requests during founding.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The pause once the member is known to wait for an operator or the leader.
+/// The longer pause between rounds, used once the member is waiting for an operator or for the
+/// leader.
 const LONG_PAUSE: Duration = Duration::from_millis(500);
-/// Number of rounds after which missing answers are no longer normal for a start.
+/// The number of rounds for which a founder's silence counts as a normal startup delay.
 const PATIENT_ROUNDS: u32 = 40;
 
 /// Founds a cluster together with others.
@@ -40,7 +41,7 @@ pub struct Founder {
     pub raft: Raft,
     /// The connections to the others.
     pub pool: Pool,
-    /// Whether this member takes part.
+    /// Whether this member takes part in Raft yet.
     pub participation: Participation,
     /// All founders, including this one.
     pub founders: BTreeMap<u64, Addresses>,
@@ -70,8 +71,9 @@ enum Next {
     AwaitFounders,
 }
 
-/// Chooses the next step from this founder's stage, whether an existing cluster has called it, and
-/// the others' answers; `None` means no answer.
+/// Chooses the next step. `own` is this founder's stage, and `was_contacted` says whether an
+/// existing cluster has called it. `others` holds the other founders' stages, with `None` for no
+/// answer.
 fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) -> Next {
     #[cfg(madsim)]
     let was_contacted = was_contacted && !ringfence_probes::plant!(CalledFounderFounds);
@@ -161,8 +163,8 @@ impl Founder {
         }
     }
 
-    /// Makes the first founder start an election once a majority can vote, because its election
-    /// timeout may be far off.
+    /// Makes the founder with the lowest id start an election as soon as a majority can vote,
+    /// instead of waiting for its election timeout.
     async fn elect_first(&self, others: &BTreeMap<u64, Option<Stage>>) {
         if self.founders.keys().next() != Some(self.raft.node_id()) || others.is_empty() {
             return;
@@ -210,7 +212,8 @@ impl Founder {
                 self.names(&silent)
             )
         };
-        // The caller may be a forgotten member of an earlier cluster, which the operator must find.
+        // If a member that isn't listed has called this one, name it in the message. It may be a
+        // forgotten member of an earlier cluster, which the operator must find.
         let is_unlisted = |id: &u64| !self.founders.contains_key(id);
         let caller = self
             .participation

@@ -25,7 +25,7 @@ use super::{DataPlace, runtime::Runtime};
 /// How often free space is checked, regardless of writes.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
-/// The free space on a node's disk. Clones are the same disk's.
+/// Monitors the free space on a node's disk. Clones share their state.
 #[derive(Clone)]
 pub struct FreeSpace {
     inner: Arc<Inner>,
@@ -33,18 +33,18 @@ pub struct FreeSpace {
 
 struct Inner {
     place: DataPlace,
-    /// Bytes that are kept back.
+    /// The number of bytes that must stay free.
     reserve: u64,
     /// Bytes free at the last check.
     free: AtomicU64,
     full: AtomicBool,
-    /// Bytes of entries since the last check.
+    /// The bytes of entries appended since the last check.
     appended: AtomicU64,
     check: Notify,
     changed: Notify,
 }
 
-/// The member's reactions to the free space.
+/// Callbacks through which the member reacts to changes of the free space.
 pub trait SpaceObserver {
     /// Called when the free space falls below the reserve.
     fn filled(&self);
@@ -57,14 +57,15 @@ pub trait SpaceObserver {
 /// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transition {
-    /// There is less than the reserve now.
+    /// The free space has fallen below the reserve.
     Full,
-    /// There is space again.
+    /// The disk has enough free space again.
     Freed,
 }
 
 impl FreeSpace {
-    /// Creates a monitor for `place` with a reserve in bytes. Blocks for the first check.
+    /// Creates a monitor for `place` with a reserve in bytes. Blocks while it makes the first
+    /// check.
     ///
     /// # Errors
     /// If the file system doesn't report its free space.
@@ -82,7 +83,8 @@ impl FreeSpace {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// There is less than the reserve.
+    /// Whether the disk counts as full: its free space fell below the reserve, and hasn't recovered
+    /// yet.
     pub fn is_full(&self) -> bool {
         self.inner.full.load(Ordering::Acquire)
     }
@@ -97,8 +99,8 @@ impl FreeSpace {
         self.free_bytes() >= self.inner.reserve.saturating_add(bytes)
     }
 
-    /// Records appended bytes. A sixteenth of the reserve triggers an immediate check, because the
-    /// log's database writes each byte up to five times.
+    /// Records appended bytes. Appending a sixteenth of the reserve triggers an immediate check.
+    /// The threshold is that low because the log's database writes each byte up to five times.
     pub fn appended(&self, bytes: u64) {
         let most = self.inner.reserve / 16;
         let before = self.inner.appended.fetch_add(bytes, Ordering::AcqRel);
@@ -112,7 +114,8 @@ impl FreeSpace {
         self.free_bytes() < u64::MAX
     }
 
-    /// Waits until [`FreeSpace::is_full`] has changed; register before calling it. Cancel safe.
+    /// Returns a future that resolves when [`FreeSpace::is_full`] changes. Create it before reading
+    /// the state, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -128,7 +131,7 @@ impl FreeSpace {
         self.found(self.ask().await?)
     }
 
-    /// Bytes that are free now, if the file system says.
+    /// Asks the file system for the free bytes. Returns `None` if that fails.
     async fn ask(&self) -> Option<u64> {
         let place = self.inner.place.clone();
         let asked = blocking(move || free_bytes(&place)).await.ok()?;
@@ -181,12 +184,12 @@ impl FreeSpace {
     }
 }
 
-/// Bytes that must be free for a disk that was full to have room again.
+/// The free bytes at which a full disk counts as usable again.
 pub fn enough(reserve: u64) -> u64 {
     reserve.saturating_add(reserve / 4)
 }
 
-/// Bytes that are free where the data are, for this user. Blocks.
+/// Returns the bytes available to this user on the data's file system. This call blocks.
 ///
 /// # Errors
 /// If the file system doesn't report its free space.
@@ -197,7 +200,8 @@ pub fn free_bytes(place: &DataPlace) -> io::Result<u64> {
     }
 }
 
-/// As [`free_bytes`], of the nearest directory above that is there.
+/// Returns the free bytes like [`free_bytes`]. If `path` doesn't exist yet, uses its nearest
+/// existing ancestor.
 fn free_at(mut path: PathBuf) -> io::Result<u64> {
     while !path.exists() && path.pop() {}
     if path.as_os_str().is_empty() {
@@ -220,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_full_below_the_reserve_and_not_before_a_quarter_more_is_free() {
+    async fn a_disk_is_full_below_the_reserve_until_a_quarter_more_is_free() {
         let (disk, space) = space(100);
         assert!(!space.is_full());
         for (free, transition) in [
@@ -259,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_yet_has_room() {
+    fn a_directory_that_does_not_exist_yet_has_free_space() {
         let temporary = tempfile::tempdir().expect("a directory");
         assert!(free_at(temporary.path().join("a/b/c")).expect("free") > 0);
         assert!(free_at(PathBuf::from("not-there-at-all")).expect("free") > 0);

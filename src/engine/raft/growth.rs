@@ -1,7 +1,7 @@
 //! Counts the growth of the log, and decides when a snapshot is due.
 //!
-//! An entry may be as small as a tick or as large as a batch of values, so bytes count as well as
-//! entries.
+//! Entries range from an empty clock tick to a large batch of values, so there is a limit on bytes
+//! as well as on entries.
 
 use std::sync::{
     Arc,
@@ -13,12 +13,12 @@ use tokio::sync::Notify;
 /// Counts the log's growth and signals snapshots, for the task that purges the log.
 #[derive(Debug)]
 pub struct Growth {
-    /// Entries since a snapshot was begun or postponed. openraft counts them too, even across
-    /// restarts, but can't schedule its first snapshot earlier than the rest.
+    /// The number of entries since a snapshot was last begun or postponed. openraft has such a
+    /// counter too, which even survives restarts, but it can't make the first snapshot come early.
     entries: Count,
-    /// Their bytes.
+    /// The total size of those entries, in bytes.
     bytes: Count,
-    /// A snapshot was written.
+    /// Set when a snapshot has been written, until the purging task notices.
     written: AtomicBool,
     notify: Notify,
 }
@@ -26,7 +26,7 @@ pub struct Growth {
 impl Growth {
     /// Creates counters that request a snapshot after `entries_max` entries or `bytes_max` bytes.
     /// The first comes earlier, by a fraction that differs per member. All members append the same
-    /// entries, so they would otherwise write snapshots together and leave no majority free.
+    /// entries, so they would otherwise write snapshots together and slow down every majority.
     pub fn new(entries_max: u64, bytes_max: u64, member: u64) -> Arc<Self> {
         Arc::new(Self {
             entries: Count::new(entries_max, member),
@@ -69,7 +69,7 @@ impl Growth {
         self.written.swap(false, Ordering::AcqRel)
     }
 
-    /// A snapshot was written.
+    /// Records that a snapshot was written, and wakes the purging task.
     pub fn snapshot_written(&self) {
         self.written.store(true, Ordering::Release);
         self.notify.notify_one();
@@ -84,9 +84,9 @@ struct Count {
 }
 
 impl Count {
-    /// Begins with a part of the limit: members whose numbers follow each other are as far apart as
-    /// can be, since the golden ratio divides what is left between them (Knuth, The Art of Computer
-    /// Programming 3, 6.4).
+    /// Creates a counter that starts at a fraction of the limit. The fraction is the member's id
+    /// times the golden ratio, modulo 1, which spreads consecutive ids as evenly as possible
+    /// (Knuth, The Art of Computer Programming 3, 6.4).
     fn new(max: u64, member: u64) -> Self {
         const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
         let part = (u128::from(max) * u128::from(member.wrapping_mul(GOLDEN))) >> u64::BITS;
@@ -128,7 +128,8 @@ mod tests {
                 (1..=members).map(|member| 1000 - Count::new(1000, member).now.into_inner()).collect();
             first.sort_unstable();
             assert!((1..=1000).contains(&first[0]) && first[first.len() - 1] <= 1000, "{first:?}");
-            // The first follows the last of the round before.
+            // Also check the gap between the last member's first snapshot and the first member's
+            // second one.
             let next = first[0] + 1000;
             let gaps = first.windows(2).map(|pair| pair[1] - pair[0]).chain([next - first[first.len() - 1]]);
             assert!(gaps.min() >= Some(apart), "{first:?}");

@@ -3,7 +3,8 @@
 //!
 //! Read [`node`](Node) first, then `state_machine`, `log_store` with its [`engine`]s, `snapshots`,
 //! and `network`. `types` fills in openraft's generics; [`codec`] defines the formats on disk and
-//! on the wire; `runtime` and `watch` are what openraft runs on, in reality and in simulation.
+//! on the wire; `runtime` and `watch` provide openraft's async runtime, both in production and in
+//! simulation.
 
 mod admin;
 mod alarms;
@@ -62,7 +63,7 @@ pub use snapshots::Snapshots;
 #[cfg(all(test, not(madsim)))]
 mod tests;
 
-// Names from earlier releases.
+// An alias that keeps this module's earlier public name working.
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use fuzzing as inlets;

@@ -34,8 +34,8 @@ pub enum Stage {
     Blank,
     /// The member is founding the cluster, and waits until all other founders do so too.
     Founding,
-    /// Its state differs from the majority's; see [`crate::comparison`]. It never takes part again
-    /// with this disk.
+    /// The member's state differs from the majority's; see [`crate::comparison`]. It never takes
+    /// part again with this disk.
     Quarantined,
 }
 
@@ -54,8 +54,8 @@ impl Stage {
         }
     }
 
-    /// Reads another member's stage from its status. A later version may know more stages: those
-    /// members don't take part either.
+    /// Reads another member's stage from its status. An unknown stage, from a later version, counts
+    /// as not taking part.
     pub fn of_message(response: &pb::StatusResponse) -> Self {
         match pb::Stage::try_from(response.stage) {
             Ok(pb::Stage::TakesPart) => Self::TakesPart,
@@ -66,7 +66,7 @@ impl Stage {
     }
 }
 
-/// The stage of this member. Clones share their state.
+/// Tracks this member's stage. Clones share their state.
 #[derive(Clone)]
 pub struct Participation {
     inner: Arc<Inner>,
@@ -74,14 +74,14 @@ pub struct Participation {
 
 struct Inner {
     stage: AtomicU8,
-    /// Identifies this start of the member, so that it refuses a readmission meant for an earlier
-    /// one.
+    /// Identifies this run of the member, so that it refuses a readmission that was meant for an
+    /// earlier run.
     start: u64,
     /// The member joins, or joined, an existing cluster, so it names no founders.
     joins: bool,
     waits_for: Mutex<Option<String>>,
-    /// A member of an existing cluster that has called this one while it took no part; 0 if none
-    /// has.
+    /// The id of a member of an existing cluster that called this member before it took part; 0 if
+    /// none did.
     contacted_by: AtomicU64,
     /// When the member was quarantined in an earlier run, in milliseconds since 1970; 0 if it
     /// wasn't.
@@ -134,12 +134,12 @@ impl Participation {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
     }
 
-    /// The number of this start, never 0.
+    /// The id of this run of the member, never 0.
     pub fn start(&self) -> u64 {
         self.inner.start
     }
 
-    /// A member of an existing cluster that has called this one while it took no part.
+    /// Returns a member of an existing cluster that called this member before it took part.
     pub fn contacted_by(&self) -> Option<u64> {
         Some(self.inner.contacted_by.load(Ordering::Acquire)).filter(|member| *member != 0)
     }
@@ -149,7 +149,7 @@ impl Participation {
         self.inner.contacted_by.store(member, Ordering::Release);
     }
 
-    /// When this member was quarantined, if that was before its start.
+    /// When this member was quarantined, if that happened in an earlier run.
     pub fn quarantined_since(&self) -> Option<SystemTime> {
         let wall_ms = self.inner.quarantined_wall_ms;
         (wall_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wall_ms))
@@ -201,11 +201,11 @@ impl Participation {
         }
     }
 
-    /// Refuses a message of raft, unless this member takes part.
+    /// Refuses a Raft message unless this member takes part.
     ///
     /// # Errors
-    /// The reason why it doesn't. The code differs from a broken connection's, so the caller
-    /// retries at its usual pace.
+    /// The reason why it doesn't take part. The status code differs from a broken connection's, so
+    /// the caller retries at its usual pace.
     pub fn expect_takes_part(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         #[cfg(madsim)]
         ringfence_probes::plant!(BlankVotes => return Ok(()));
@@ -222,8 +222,9 @@ impl Participation {
         Err(Status::resource_exhausted(self.waits_for().unwrap_or_default()))
     }
 
-    /// As [`Self::expect_takes_part`], for a message that only a leader sends. A leader is elected
-    /// only after all founders have begun, so a founder takes part from then on.
+    /// Like [`Self::expect_takes_part`], but for a message that only a leader sends. A leader
+    /// proves that all founders have written the first entry, so such a message also makes a
+    /// founder take part.
     ///
     /// # Errors
     /// As for [`Self::expect_takes_part`]. A founder refuses messages until its new stage is
@@ -258,8 +259,9 @@ impl Participation {
         Ok(())
     }
 
-    /// Marks the member as founding. Call it before writing a new cluster's first entry: a member
-    /// with the entry but no mark takes part. Durable when this returns.
+    /// Marks the member as founding. Call it before writing a new cluster's first entry: after a
+    /// restart, a member that has the entry but not this flag would take part at once. Durable when
+    /// this returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -282,7 +284,7 @@ impl Participation {
     }
 }
 
-/// The reason for waiting until a more specific one is known.
+/// The default reason for not taking part, used until a more specific one is known.
 const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";
 /// The reason why a quarantined member refuses calls.
 const QUARANTINED: &str = "this member is quarantined, because its state differs from the majority's: stop it, move its data \

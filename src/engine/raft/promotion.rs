@@ -1,8 +1,8 @@
 //! Promotes the learners that a restore listed. Runs only on the leader.
 //!
 //! A restored cluster begins with one voter, because only that member has the data. The others
-//! carry a mark in the membership ([`Addresses::promote`](crate::types::Addresses::promote)), so
-//! any later leader finishes the work. Learners that an operator added have no mark, and stay
+//! carry a flag in the membership ([`Addresses::promote`](crate::types::Addresses::promote)), so
+//! any later leader finishes the work. Learners that an operator added have no such flag, and stay
 //! learners.
 
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::{admin::Administrator, runtime::Runtime};
 /// How often the leader looks for learners to promote.
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// Promotes each marked learner once it has caught up, until the node stops.
+/// Promotes each flagged learner once it has caught up, until the node stops.
 pub async fn promote_restored(administrator: Administrator) {
     loop {
         tokio::select! {
@@ -24,7 +24,8 @@ pub async fn promote_restored(administrator: Administrator) {
             () = Runtime::sleep(POLL_EVERY) => {}
         }
         for id in marked_learners(&administrator) {
-            // Only a leader sees acknowledgements, and a member sends none before its readmission.
+            // Skip learners that have acknowledged nothing. Either this node isn't the leader, or
+            // the learner hasn't been readmitted yet.
             if administrator.matched(id).is_none() {
                 continue;
             }

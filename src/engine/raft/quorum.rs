@@ -55,7 +55,7 @@ pub struct Quorum {
 
 #[derive(Default)]
 struct Inner {
-    /// A [`State`].
+    /// The current [`State`], stored as a number.
     state: AtomicU8,
     changed: Notify,
 }
@@ -80,7 +80,7 @@ struct LeaderTerm {
 }
 
 impl Quorum {
-    /// This node leads, and no majority has answered it for too long.
+    /// Whether this node is the leader, and a majority has been silent for too long.
     pub fn is_silent(&self) -> bool {
         self.inner.state.load(Ordering::Acquire) != State::Answering as u8
     }
@@ -90,8 +90,8 @@ impl Quorum {
         self.inner.state.load(Ordering::Acquire) == State::Lost as u8
     }
 
-    /// Waits until `is_silent` or `is_lost` changes. Register before reading the state. Cancel
-    /// safe.
+    /// Returns a future that resolves when `is_silent` or `is_lost` changes. Create it before
+    /// reading the state, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -126,7 +126,8 @@ impl Quorum {
         self.inner.changed.notify_waiters();
     }
 
-    /// Monitors the quorum until the server stops. A leader may go unanswered for `patience`.
+    /// Monitors the quorum until the server stops. `patience` is how long a leader may go without
+    /// an answer from a majority.
     pub async fn watch(self, raft: Raft, pool: Pool, patience: Duration, stopping: Stopping) {
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
         let mut led = None;
@@ -204,7 +205,7 @@ async fn is_followed(raft: &Raft, pool: &Pool, term: u64, deadline: Duration) ->
     has_majorities(&following, membership.get_joint_config())
 }
 
-/// Whether more than half of each set of voters are among these.
+/// Whether `these` contains a majority of each set of voters.
 pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
     sets.iter().all(|voters| voters.intersection(these).count() > voters.len() / 2)
 }

@@ -42,14 +42,15 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for a snapshot before requesting one again. A snapshot that was already in
 /// progress may not cover the barrier.
 const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
-/// The longest pause between two attempts for one start of a member. Each may send the whole state.
+/// The longest pause between two attempts to readmit the same run of a member. It is long because
+/// each attempt may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// The failed attempts to readmit a member.
 #[derive(Clone, Copy)]
 struct Attempts {
-    /// The leader's vote and the number of the member's start. If either changes, attempts begin
-    /// afresh.
+    /// The leader's vote and the id of the member's run. If either changes, the attempts start
+    /// over.
     of: (Vote, u64),
     barrier: Option<LogId>,
     pause: Duration,
@@ -110,8 +111,8 @@ impl Readmission {
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 
-    /// Readmits the member if it awaits readmission and its backoff has passed. Returns the failed
-    /// attempts.
+    /// Readmits the member if it awaits readmission and its backoff has passed. Returns the updated
+    /// record of failed attempts, if there are any.
     async fn check_member(
         &self,
         vote: Vote,
@@ -144,7 +145,8 @@ impl Readmission {
         }
     }
 
-    /// Makes one attempt to readmit the member. Returns the last index of the snapshot that it got.
+    /// Makes one attempt to readmit the member. Returns the last index of the snapshot that the
+    /// member received.
     async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
         let (vote, start) = attempts.of;
         #[cfg(madsim)]

@@ -9,9 +9,10 @@ use super::{StartError, engine::memory::MemoryDisk};
 
 /// The longest that a snapshot may take to reach a member.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// A leader tries a member that it doesn't reach at least every 100 ms.
+/// How long a lone founder waits for a call from an existing cluster. A leader retries an
+/// unreachable member at least every 100 ms, so this covers three attempts.
 const LISTENS_BEFORE_FOUNDING: Duration = Duration::from_millis(300);
-/// Entries of one request to a follower; their bytes are limited too.
+/// The maximum number of entries in one replication request. Their total size is limited too.
 const REPLICATE_ENTRIES_MAX: u64 = 1024;
 
 /// Where a node keeps its log and its snapshots.
@@ -27,10 +28,10 @@ pub enum DataPlace {
 /// The settings that a node starts with.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
-    /// The cluster's id, equal on all members and never 0: a hash of the configured name. Foreign
-    /// peers and foreign data directories are refused by it.
+    /// The cluster's id, equal on all members and never 0: a hash of the configured name. The node
+    /// refuses peers and data directories that have another id.
     pub cluster: u64,
-    /// This node's id, 1 to 2^63 - 1. Never one that was used before in this cluster.
+    /// This node's id, from 1 to 2^63 - 1. It must not have been used before in this cluster.
     pub id: u64,
     /// `host:port` that this node advertises to clients.
     pub client_address: String,
@@ -38,33 +39,34 @@ pub struct NodeSettings {
     pub peer_address: String,
     /// Where the peer service listens.
     pub peer_listen: SocketAddr,
-    /// Members speak TLS to each other, with these files: both sides present certificates. Means
-    /// nothing in simulation.
+    /// The files for mutual TLS between members; `None` disables TLS. Ignored in simulation.
     pub peer_tls: Option<TlsFiles>,
-    /// This node is added to a cluster, and founds none.
+    /// This node joins an existing cluster, and never founds one.
     pub joins: bool,
-    /// Founders that never ran and won't soon, as the operator knows: the others found the cluster
-    /// without them.
+    /// Founders that, according to the operator, never ran and won't start soon. The others found
+    /// the cluster without them.
     pub found_without: BTreeSet<u64>,
     /// How long a lone founder waits for a call from an existing cluster before it founds one.
     pub listens_before_founding: Duration,
-    /// Where log and snapshots are.
+    /// Where the log and the snapshots are stored.
     pub data: DataPlace,
     /// The interval between an idle leader's heartbeats, in milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest silence of a leader after which a follower stands for election, in milliseconds. At
-    /// least three heartbeats.
+    /// The shortest election timeout, in milliseconds. It must be at least three heartbeat
+    /// intervals.
     pub election_timeout_ms_min: u64,
-    /// Longest such silence; each node draws its own between the two.
+    /// The longest election timeout, in milliseconds. Each node picks a random timeout between the
+    /// two limits.
     pub election_timeout_ms_max: u64,
-    /// A snapshot is built after so many entries were applied since the last one.
+    /// The number of applied entries after which the next snapshot is built.
     pub snapshot_entries: u64,
-    /// A snapshot is also built after so many bytes of entries since the last one: it bounds the
-    /// disk and the time of a start where entries are large.
+    /// The bytes of entries after which the next snapshot is built, even if there are few entries.
+    /// This bounds disk usage and startup time when entries are large.
     pub snapshot_bytes: u64,
-    /// So many entries before a snapshot stay in the log, for members that lag a little.
+    /// The number of entries before a snapshot that stay in the log, for members that lag a little.
     pub keep_entries: u64,
-    /// Bytes of the disk that are kept back: with less room the node takes no more entries.
+    /// The bytes that must stay free on the disk. With less free space, the node refuses further
+    /// entries.
     pub disk_reserve_bytes: u64,
     /// The newest [feature level](ringfence_core::levels) that this node understands.
     pub level: u32,
@@ -75,15 +77,18 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// How long a leader may be silent, or go without an answer of a majority, until it counts as
-    /// none.
+    /// How long a leader may be silent, or go without an answer from a majority, before it no
+    /// longer counts as leader.
     pub fn silence_max(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms_max)
     }
 
-    /// Settings with the defaults: heartbeats of 100 ms, elections after 300 to 500 ms, a snapshot
-    /// each 100 000 entries or 64 MiB with 10 000 entries kept, 64 MiB of the disk kept back, 5 s
-    /// for a quorum, 1 s for a hand-over.
+    /// Creates settings with these defaults:
+    ///
+    /// - a heartbeat every 100 ms, and an election timeout of 300 to 500 ms,
+    /// - a snapshot every 100 000 entries or 64 MiB, with 10 000 entries kept before it,
+    /// - a disk reserve of 64 MiB,
+    /// - timeouts of 5 s for a quorum, and 1 s for handing leadership over.
     pub fn new(cluster: u64, id: u64, peer_listen: SocketAddr, data: DataPlace) -> Self {
         Self {
             cluster,
@@ -125,15 +130,15 @@ impl NodeSettings {
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // Only `upkeep` purges. If openraft did too, its purge could fall behind ours, which it
-            // treats as a bug.
+            // Turn off openraft's own purging, so that only `upkeep` purges. Otherwise openraft's
+            // purge could fall behind ours, which openraft treats as a bug.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),
-            // A restarted leader is elected anew, like anyone else.
+            // A leader that restarts must win a new election, like any other member.
             enable_leader_restore: Some(false),
-            // If a follower has lost entries, the leader sends them again rather than end. The
-            // network raises the alarm.
+            // If a follower has lost entries, the leader sends them again instead of stopping.
+            // `network::client` raises an alarm about it.
             allow_log_reversion: Some(true),
             ..Config::default()
         };

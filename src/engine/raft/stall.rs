@@ -6,8 +6,8 @@
 //! gives up leadership while the others' disks work, and doesn't stand for election until its own
 //! has been quick for a while. It redirects callers meanwhile: see [`super::eligibility`].
 //!
-//! The log's writer counts its batches, and time is measured in checks of that count. So a process
-//! that was paused between two checks doesn't blame the disk.
+//! The log's writer counts its batches, and time is measured in checks of that count. So a pause of
+//! the whole process between two checks isn't mistaken for a disk stall.
 
 use std::{
     pin::pin,
@@ -24,16 +24,16 @@ use tokio::sync::Notify;
 
 use super::runtime::Runtime;
 
-/// Number of checks within the time limit of a batch.
+/// The number of checks that fit into the time limit for one batch.
 const CHECKS: u32 = 6;
-/// A batch counts as quick if it was under way at no more than this many checks.
+/// A batch counts as quick if at most this many checks saw it in progress.
 const QUICK_CHECKS: u32 = CHECKS / 2;
-/// Consecutive checks without a slow batch after which the disk is steady again. This is four times
-/// the stall limit, or about two elections, so that a node with a flaky disk doesn't stand in each
-/// one.
+/// The disk counts as steady again after this many consecutive checks without a slow batch. This is
+/// four times the stall limit, or about two elections, so that a node with a flaky disk doesn't
+/// stand in every election.
 const STEADY_CHECKS: u32 = 4 * CHECKS;
-/// How many times between two checks the node tests whether it can give up leadership, since
-/// clients wait for that.
+/// How often, between two checks, a stalled leader tests whether it can give up leadership. Clients
+/// wait for that, so it is tested more often than the disk.
 const POLLS_PER_CHECK: u32 = 10;
 
 /// Tracks whether a node's disk completes the log's writes. Clones share their state.
@@ -46,7 +46,7 @@ pub struct Stall {
 struct Inner {
     /// Counts the starts and the ends of batches, so it is odd while a batch is being written.
     batches: AtomicU64,
-    /// A batch has been under way for too long.
+    /// A batch has been in progress for too long.
     stalled: AtomicBool,
     /// This disk is stalled, and the other members commit without it.
     aside: AtomicBool,
@@ -69,15 +69,15 @@ enum Transition {
 /// A node's last log index and last applied index.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogPosition {
-    /// Index of its last entry, on disk or not.
+    /// The index of the last entry, whether it is durable yet or not.
     pub last: u64,
-    /// Index of the last entry that is applied, and so is on the disks of a majority.
+    /// The index of the last applied entry, which is therefore on the disks of a majority.
     pub applied: u64,
 }
 
-/// The member's reactions to a stalling disk.
+/// Callbacks through which the member reacts to a stalled disk.
 pub trait StallObserver {
-    /// Returns how far the member's log goes.
+    /// Returns the member's last log index and last applied index.
     fn log_position(&self) -> LogPosition;
     /// Called when the disk stalls.
     fn stalled(&self);
@@ -90,17 +90,18 @@ pub trait StallObserver {
 /// The results of the checks so far.
 #[derive(Debug, Default)]
 struct Checks {
-    /// The count at the last check.
+    /// The value of the batch counter at the last check.
     batches: u64,
-    /// Consecutive checks at which the same batch was under way.
+    /// The number of consecutive checks that saw the same batch in progress.
     under_way: u32,
     /// The log's last index when the batch was first seen; updated every [`CHECKS`] checks.
     last: u64,
-    /// A majority has since committed that entry without this disk, so the other disks are quick.
+    /// A majority has committed the entry `last` without this disk, so the other members' disks
+    /// work.
     others_commit: bool,
     /// Consecutive checks without a slow batch.
     quick: u32,
-    /// The highest number of checks that saw one batch under way, since the disk was last steady.
+    /// The highest number of checks that saw one batch in progress, since the disk was last steady.
     longest: u32,
 }
 
@@ -163,7 +164,7 @@ impl Stall {
         self.inner.batches.load(Ordering::Acquire) % 2 == 1
     }
 
-    /// Whether a batch has been under way for too long.
+    /// Whether a batch has been in progress for too long.
     pub fn is_stalled(&self) -> bool {
         self.inner.stalled.load(Ordering::SeqCst)
     }
@@ -179,8 +180,8 @@ impl Stall {
         self.inner.unsteady.load(Ordering::Acquire)
     }
 
-    /// Waits until [`Stall::is_stalled`] or [`Stall::is_aside`] has changed, or may have; register
-    /// before reading the state. Cancel safe.
+    /// Returns a future that resolves when [`Stall::is_stalled`] or [`Stall::is_aside`] may have
+    /// changed. Create it before reading the state, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -201,7 +202,8 @@ impl Stall {
     /// Checks the disk and returns any change of state.
     fn check(&self, checks: &mut Checks, log_position: LogPosition) -> Option<Transition> {
         checks.add(self.inner.batches.load(Ordering::Acquire), log_position);
-        // The batch began some time before the first check that saw it.
+        // Require one extra check: the batch began at an unknown time before the first check that
+        // saw it.
         let stalled = checks.under_way > CHECKS;
         let unsteady = stalled || (self.is_unsteady() && checks.quick < STEADY_CHECKS);
         let was_unsteady = self.inner.unsteady.swap(unsteady, Ordering::AcqRel);
@@ -217,8 +219,8 @@ impl Stall {
         }
     }
 
-    /// Monitors the disk and notifies the observer, until the node stops. `limit`: how long a batch
-    /// may be under way.
+    /// Monitors the disk and notifies the observer, until the node stops. `limit` is how long a
+    /// batch may take.
     ///
     /// The limit is the shortest election timeout. A candidate waits that long for a vote, which
     /// needs a sync, so a node with a slower disk can't take part in elections. A leader change
@@ -234,8 +236,9 @@ impl Stall {
                     () = stopping.wait() => return,
                     () = Runtime::sleep(pause / parts) => {}
                 }
-                // This node proposes nothing more. Its callers get their answers before raft blocks
-                // on saving the next vote.
+                // Give up leadership only once all entries are applied. This node proposes nothing
+                // more by now, and its callers get their answers before raft blocks on saving the
+                // next vote.
                 if self.is_aside() && observer.log_position().is_settled() {
                     observer.step_aside();
                 }
@@ -282,7 +285,7 @@ mod tests {
             self.run_checks_at(times, LogPosition::default())
         }
 
-        /// As [`Disk::run_checks`], with these log indexes.
+        /// Runs checks like [`Disk::run_checks`], with these log indexes.
         fn run_checks_at(&mut self, times: u32, log_position: LogPosition) -> Vec<Transition> {
             (0..times).filter_map(|_| self.stall.check(&mut self.checks, log_position)).collect()
         }
@@ -294,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_does_not_end_is_a_stall_once_it_has_lasted() {
+    fn an_unfinished_batch_becomes_a_stall_after_the_time_limit() {
         let mut disk = Disk::new();
         disk.stall.begun();
         assert_eq!(disk.run_checks(CHECKS), []);
@@ -320,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_leading_while_all_stall_and_steps_aside_once_the_others_do_not() {
+    fn a_leader_stays_while_all_disks_stall_and_steps_aside_once_the_others_recover() {
         let mut disk = Disk::new();
         disk.stall.begun();
         let all = LogPosition { last: 7, applied: 6 };

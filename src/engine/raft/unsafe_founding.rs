@@ -40,7 +40,7 @@ impl FoundingCheck {
             let metrics = metrics.borrow_watched();
             let mut sets = metrics.membership_config.membership().get_joint_config().clone();
             // Include learners: they are about to become voters, and the operator should be warned
-            // before.
+            // in advance.
             sets.push(metrics.membership_config.nodes().map(|(id, _)| *id).collect());
             sets
         };
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn found_without_must_go_once_the_member_has_run() {
+    fn found_without_must_be_removed_once_the_member_has_run() {
         assert!(!is_unsafe(&[1, 2, 3], &[3], &[2], 3));
         assert!(is_unsafe(&[1, 2, 3], &[3], &[2, 3], 3));
         assert!(is_unsafe(&[1, 2, 3], &[3], &[], 4));

@@ -7,19 +7,19 @@ use ringfence_replica::Stopping;
 
 use super::{growth::Growth, handle::Raft, log_store::LogStore, snapshots::Snapshots};
 
-/// How much of the log before the newest snapshot stays for members that lag a little: so many
-/// entries, unless they take more than these bytes.
+/// How much of the log before the newest snapshot is kept for members that lag a little. The
+/// tighter of the two limits applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
-    /// Entries.
+    /// The maximum number of entries to keep.
     pub entries: u64,
-    /// Bytes that they may take.
+    /// The maximum total size of those entries, in bytes.
     pub bytes: u64,
 }
 
 impl Retention {
-    /// Returns the last entry that may be purged. Those after the snapshot before the newest stay
-    /// in any case.
+    /// Returns the last entry that may be purged. Entries after the second-newest snapshot are
+    /// always kept.
     fn purgeable(self, log: &LogStore, snapshots: &Snapshots) -> Option<u64> {
         let previous = snapshots.previous_covered()?;
         let newest = snapshots.current()?.0.last_log_id?.index;
@@ -42,7 +42,8 @@ pub async fn keep_short(
             () = stopping.wait() => return,
             written = growth.changed() => written,
         };
-        // Members that lack them get the snapshot.
+        // Purge after each new snapshot. A member that still needs the purged entries gets the
+        // snapshot instead.
         if let Some(last) = written.then(|| kept.purgeable(&log, &snapshots)).flatten()
             && raft.trigger().purge_log(last).await.is_err()
         {

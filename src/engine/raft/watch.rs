@@ -37,7 +37,7 @@ pub struct Receiver<T> {
 
 struct Shared<T> {
     value: RwLock<T>,
-    /// Counts the changes. Written while the value is locked for writing.
+    /// The number of changes so far. It is updated under the value's write lock.
     version: AtomicU64,
     waiting: Mutex<Waiting>,
     senders: AtomicUsize,

@@ -1,4 +1,5 @@
-//! An ordinary client beside the load. It holds a session, and keeps locking, writing and reading.
+//! The canary, an ordinary client that runs beside the load. It holds a session, and keeps locking,
+//! writing and reading.
 
 use std::{
     sync::{
@@ -39,7 +40,7 @@ impl Times {
     }
 }
 
-/// The latencies that the witness saw.
+/// The latencies that the canary saw.
 #[derive(Debug, Default)]
 pub struct Seen {
     /// Taking and releasing an uncontended lock.
@@ -50,27 +51,27 @@ pub struct Seen {
     pub reads: Times,
 }
 
-/// A running witness.
+/// A running canary.
 pub struct Canary {
     end: Arc<AtomicBool>,
     work: JoinHandle<anyhow::Result<(Seen, Vec<String>)>>,
 }
 
 impl Canary {
-    /// Starts the witness.
+    /// Starts the canary.
     ///
     /// # Errors
     /// If its thread can't be started.
     pub fn start(cluster: &Cluster) -> anyhow::Result<Self> {
         let end = Arc::<AtomicBool>::default();
         let work = work(cluster.client_builder().deadline(TTL).build()?, end.clone());
-        // It gets its own runtime, so that the load's tasks can't delay it.
+        // The canary gets its own runtime, so that the load's tasks can't delay it.
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let work = thread::Builder::new().name("canary".to_owned()).spawn(move || runtime.block_on(work))?;
         Ok(Self { end, work })
     }
 
-    /// Stops the witness. Returns its latencies and the broken requirements.
+    /// Stops the canary. Returns its latencies and the violated requirements.
     ///
     /// # Errors
     /// If it couldn't even open its session.
@@ -87,7 +88,7 @@ async fn work(client: Client, end: Arc<AtomicBool>) -> anyhow::Result<(Seen, Vec
     if locks.count() == 0 {
         broken.push("the canary client never got its lock".to_owned());
     }
-    // The session may be lost, which is already reported.
+    // Ignore a failure to close: a lost session has already been reported.
     drop(session.close().await);
     Ok((Seen { locks, writes, reads }, broken))
 }

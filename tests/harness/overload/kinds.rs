@@ -13,7 +13,7 @@ pub enum Kind {
     Flood,
     /// Reads of all keys, in a loop.
     RangeLoop,
-    /// Sessions with a key each that expire at the same moment.
+    /// Many sessions, each with one key, that all expire at the same moment.
     ExpiryStorm,
 }
 
@@ -22,7 +22,7 @@ impl Kind {
     pub const ALL: [Self; 5] =
         [Self::IdleConnections, Self::SilentWatchers, Self::Flood, Self::RangeLoop, Self::ExpiryStorm];
 
-    /// Its name on the command line.
+    /// The load's name on the command line.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {

@@ -28,7 +28,7 @@ const READERS: usize = 16;
 const TXN_PUTS: usize = 100;
 /// Bytes of a value.
 const VALUE_BYTES: usize = 1_024;
-/// The pause after a refusal, as the server asks for.
+/// The pause after a refused call, which is the retry delay that the server suggests.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The counts of a load's calls.

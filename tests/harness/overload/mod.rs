@@ -1,7 +1,7 @@
 //! Overloads a cluster, and checks what an ordinary client sees meanwhile.
 //!
-//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`canary`] renews its session,
-//! takes locks, writes and reads. The witness must get its lock within its TTL, the leader must not
+//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`canary`] renews its session, takes
+//! locks, writes and reads. The canary must get its lock within its TTL, the leader must not
 //! change, and no server may use more than [`MEMORY_MAX`].
 
 mod canary;
@@ -30,17 +30,17 @@ pub const MEMORY_MAX: u64 = 1 << 30;
 pub struct Report {
     /// The load.
     pub kind: Kind,
-    /// Its size.
+    /// The load's size.
     pub size: Size,
-    /// Its calls that succeeded.
+    /// The number of the load's calls that succeeded.
     pub done: u64,
-    /// Its calls that were refused as overload.
+    /// The number of the load's calls that were refused because of overload.
     pub refused: u64,
-    /// The latencies that the witness saw.
+    /// The latencies that the canary saw.
     pub seen: Seen,
     /// The most resident memory of any server, in bytes.
     pub memory: u64,
-    /// The broken requirements; empty if the cluster passed.
+    /// The requirements that were violated; empty if the cluster passed.
     pub broken: Vec<String>,
 }
 
@@ -57,7 +57,7 @@ impl Display for Report {
 }
 
 impl Report {
-    /// The column titles for its `Display` output.
+    /// Returns the column titles for a report's `Display` output.
     #[must_use]
     pub fn titles() -> String {
         format!(
@@ -84,7 +84,7 @@ impl Report {
 /// Puts a load on a cluster that has nothing else to do.
 ///
 /// # Errors
-/// If the load can't be started. Broken requirements are in the report instead.
+/// If the load can't be started. Violated requirements are in the report instead.
 pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Report> {
     let before = terms(cluster).await?;
     let memory = memory::Watch::start(cluster);

@@ -15,7 +15,7 @@ use crate::raw::{Raw, put};
 
 /// The number of sessions that are opened concurrently.
 const OPENING: usize = 512;
-/// Sessions that one message renews.
+/// The number of sessions that one message renews.
 const RENEWED: usize = 1_000;
 
 /// Opens the sessions, writes a key for each, renews all of them at once, and waits until they have
@@ -47,7 +47,7 @@ pub async fn expire(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     drop(answers);
     let renewed = Instant::now();
     let mut account = client.clone();
-    // The witness has a session too.
+    // Wait until only the canary's session is left.
     while account.status().await?.sessions > 1 {
         if renewed.elapsed() > size.ttl * 3 {
             bail!("sessions still exist after three times their TTL");

@@ -11,9 +11,9 @@ use ringfence_cluster::times::{ms, within};
 /// A period, as offsets from the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
-    /// Its beginning.
+    /// The start of the period.
     pub from: Duration,
-    /// Its end.
+    /// The end of the period.
     pub to: Duration,
 }
 
@@ -27,14 +27,14 @@ impl Span {
     }
 }
 
-/// A write.
+/// One measured write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// When it was due.
+    /// When the write was scheduled to start.
     pub meant: Duration,
-    /// Its latency, counted from when it was due.
+    /// The write's latency, counted from its scheduled start.
     pub took: Duration,
-    /// It failed, or its outcome is unknown.
+    /// The write failed, or its outcome is unknown.
     pub failed: bool,
 }
 
@@ -128,7 +128,8 @@ impl Findings {
         Ok(Self { snapshots, worst_during, worst_without, window, during, without, failed })
     }
 
-    /// How much longer the slowest writes wait, in milliseconds; below zero if they wait less.
+    /// How much longer the slowest writes take during snapshots than without one, in milliseconds.
+    /// Negative if they take less.
     #[must_use]
     pub fn longer_ms(&self) -> f64 {
         ms(within(&self.worst_during, 500)) - ms(within(&self.worst_without, 500))
@@ -194,7 +195,7 @@ fn windows(times: &[Span], whole: Span, length: Duration) -> Vec<Span> {
     windows
 }
 
-/// The slowest write of each span that has any, the shortest first.
+/// Returns the latency of the slowest write in each span that has writes, shortest first.
 fn worst(writes: &[Write], spans: &[Span]) -> Vec<Duration> {
     let slowest = |span: &Span| {
         let meeting = writes.iter().filter(|write| write.span().meets(*span));
@@ -243,10 +244,10 @@ mod tests {
     fn a_write_belongs_to_a_snapshot_that_it_overlaps() {
         let writes = vec![
             write(10, 7),
-            // It began before the snapshot, and ended during it.
+            // This write begins before the snapshot, and ends during it.
             write(90, 30),
             write(150, 5),
-            // It began during the snapshot, and ended after it.
+            // This write begins during the snapshot, and ends after it.
             write(195, 20),
             write(250, 9),
             write(350, 3),

@@ -34,13 +34,13 @@ const POLL: Duration = Duration::from_millis(200);
 /// The approximate timeout for each snapshot.
 const EACH_WITHIN: Duration = Duration::from_secs(180);
 
-/// Starts a cluster below a directory, writes all keys, restarts it with snapshots that are due
-/// often, and measures.
+/// Starts a cluster in `directory`, and writes all keys. Then restarts it with frequent snapshots,
+/// and measures the writes' latencies.
 ///
 /// It reports its progress to `report_progress`.
 ///
 /// # Errors
-/// If the cluster can't be started or written to, snapshots don't come, or they leave no time
+/// If the cluster can't be started or written to, if it writes no snapshots, or if there is no time
 /// without one.
 pub async fn run(directory: &Path, size: Size, report_progress: impl Fn(&str)) -> anyhow::Result<Findings> {
     let cluster = Cluster::builder().name("snapshots").directory(directory).start().await?;

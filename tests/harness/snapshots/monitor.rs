@@ -89,7 +89,7 @@ impl Monitor {
             while !is_over.load(Ordering::Relaxed) {
                 let mut under_way = false;
                 for (path, directory) in &mut directories {
-                    // The directory exists as long as the cluster does.
+                    // Ignore errors: the directory exists for as long as the cluster does.
                     let Ok(names) = names(path) else { continue };
                     let (written, given_up) = directory.poll(begun.elapsed(), names);
                     under_way |= !directory.unfinished.is_empty();

@@ -1,6 +1,6 @@
 //! The size of a run.
 
-/// Clients that write while snapshots are written, each on a connection of its own.
+/// The number of clients that write during the measurement, each on its own connection.
 pub const CLIENTS: usize = 16;
 /// Bytes of a value.
 pub const VALUE_BYTES: usize = 256;
@@ -10,7 +10,7 @@ pub const VALUE_BYTES: usize = 256;
 pub struct Size {
     /// The number of keys, with [`VALUE_BYTES`] each.
     pub keys: usize,
-    /// Writes a second, of all clients together.
+    /// The total write rate of all clients, per second.
     pub rate: u32,
     /// A snapshot is due after this many bytes of log.
     pub snapshot_bytes: u32,

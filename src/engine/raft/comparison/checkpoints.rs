@@ -37,8 +37,8 @@ impl Checkpoints {
         *self.inner.lock() = Inner { newest_index: index, hashes: VecDeque::from([hash]) };
     }
 
-    /// The checkpoint at `index`, or the newest one if `index` isn't applied yet. `None` if it is
-    /// forgotten.
+    /// Returns the checkpoint at `index`, or the newest one if `index` isn't applied yet. Returns
+    /// `None` if the hash is so old that it was evicted.
     pub fn up_to(&self, index: u64) -> Option<Checkpoint> {
         let inner = self.inner.lock();
         let index = index.min(inner.newest_index);

@@ -4,10 +4,9 @@
 //! could therefore give different answers for ever. So each member asks all others for their
 //! state's hash at an index that both have applied.
 //!
-//! | This member differs from | It then |
-//! |---|---|
+//! | This member differs from | It then | |---|---|
 //! | a majority of voters that agree | neither serves nor votes, also after a restart |
-//! | the leader, without such a majority | refuses fresh reads, and keeps voting |
+//! | the leader, without such a majority | refuses linearizable reads, and keeps voting |
 //!
 //! A member only ever quarantines itself. A member that is silent, or too old to compare, blocks
 //! nothing.
@@ -42,15 +41,15 @@ use crate::{
     runtime::Runtime,
 };
 
-/// The pause between two comparisons. With the two rounds of questions, a member that differs stops
-/// within 2 s.
+/// The pause between two comparisons. A comparison takes up to two rounds of requests, so a member
+/// whose state differs stops serving within 2 s.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
 /// The longest wait for a member's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// The longest that a quarantined leader tries to hand leadership over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Compares states. Clones share their state.
+/// Compares this member's state hash with those of the other members. Clones share their state.
 #[derive(Clone)]
 pub struct Comparison {
     inner: Arc<Inner>,
@@ -61,11 +60,11 @@ struct Inner {
     admission: Admission,
     replica: Arc<Replica>,
     checkpoints: Checkpoints,
-    /// This member has compared its state since it caught up after its start.
+    /// Whether this member has compared its state at least once since it started and caught up.
     has_compared: AtomicBool,
     /// This member differs from the leader, or from a majority.
     differs: AtomicBool,
-    /// Held while this member enters quarantine, and true afterwards.
+    /// Whether this member is quarantined. The lock is held while the member enters quarantine.
     quarantined: tokio::sync::Mutex<bool>,
     have_run: Mutex<BTreeSet<u64>>,
 }
@@ -79,7 +78,8 @@ struct View {
 }
 
 impl Comparison {
-    /// Raises the alarm again if this member was quarantined before its start.
+    /// Creates the comparison. If this member was quarantined in an earlier run, raises that alarm
+    /// again.
     pub fn new(
         administrator: Administrator,
         admission: Admission,
@@ -119,8 +119,8 @@ impl Comparison {
         }
     }
 
-    /// Whether this member may answer a fresh read at `index`. The first read after a start waits
-    /// for a comparison.
+    /// Whether this member may answer a linearizable read at `index`. The first read after a start
+    /// waits for a comparison.
     pub async fn allows_read(&self, index: u64) -> bool {
         if !self.inner.has_compared.load(Ordering::Acquire) {
             // Compare in a separate task, so that cancelling the read can't interrupt a quarantine.
@@ -153,8 +153,9 @@ impl Comparison {
         pb::CompareResponse { instance, stage, checkpoint, leads_without_it }
     }
 
-    /// Whether this member leads, and its log ends before an index that another member has applied.
-    /// A leader that a majority confirms after that has every committed entry.
+    /// Whether this member is the leader, and its log ends before `index`, which another member has
+    /// applied. A leader that a majority still confirms must have every committed entry, so this
+    /// reveals diverged histories.
     async fn leads_without(&self, index: u64) -> bool {
         let raft = &self.inner.administrator.raft;
         let leads = raft.server_metrics().borrow_watched().state == ServerState::Leader;
@@ -222,8 +223,8 @@ impl Comparison {
         }
     }
 
-    /// Asks members for their checkpoints at `index`. Only members that take part in this instance
-    /// have an answer.
+    /// Asks members for their checkpoints at `index`. Only members that take part in Raft, and have
+    /// this cluster's instance id, return one.
     fn ask<'a>(
         &'a self,
         view: &'a View,

@@ -9,10 +9,11 @@ pub enum Finding {
     Same(u64),
     /// The hashes at this index differ.
     Differs(u64),
-    /// The other member leads with a majority, and lacks entries that this member has applied. It
-    /// has applied up to this index.
+    /// The other member is a leader that a majority confirms, but it lacks entries that this member
+    /// has applied. The value is its last applied index.
     LeadsWithout(u64),
-    /// The other member has applied up to this index, whose hash this member has forgotten.
+    /// The other member has applied only up to this index, and this member no longer has its own
+    /// hash for it.
     Behind(u64),
 }
 
@@ -34,16 +35,16 @@ pub fn is_majority(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
     !voters.is_empty() && voters.iter().all(|set| 2 * set.intersection(members).count() > set.len())
 }
 
-/// The members that may outvote this one: those that differ, and those that lack the same entries
-/// as their leader.
+/// Returns the members that may outvote this member: those whose state differs, and, if the leader
+/// lacks entries that this member has applied, those that lack them too.
 pub fn opponents(findings: &BTreeMap<u64, Finding>, applied: u64) -> BTreeSet<u64> {
     let leader_lacks = findings.values().any(|finding| matches!(finding, Finding::LeadsWithout(_)));
     let opposes = |finding: &Finding| finding.is_difference() || (leader_lacks && finding.index() < applied);
     findings.iter().filter(|(_, finding)| opposes(finding)).map(|(id, _)| *id).collect()
 }
 
-/// Finds a majority that agrees on another history than this member's. `own` and `hashes` are from
-/// one index.
+/// Finds a majority that agrees on another history than this member's. `own` and `hashes` must be
+/// taken at the same index.
 ///
 /// The members must agree with each other: if a bug makes all states differ, nobody is outvoted.
 pub fn outvoted_by(

@@ -28,19 +28,20 @@ const OF_VOLUMES: [&str; 7] = [
     "quota.group",
 ];
 
-/// Makes a directory if it isn't there, and all above it; durable when this returns.
+/// Creates a directory and any missing ancestors. They are durable when this returns.
 ///
 /// # Errors
-/// If it can't be made or synced.
+/// If it can't be created or synced.
 pub fn make(path: &Path) -> io::Result<()> {
     create(path)?;
     sync_names(path)
 }
 
-/// As [`make`], but not durable yet. Returns the directories created, innermost first.
+/// Creates directories like [`make`], but doesn't sync them. Returns the directories created,
+/// innermost first.
 ///
 /// # Errors
-/// If it can't be made.
+/// If one can't be created.
 pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     let missing = path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
     let missing: Vec<PathBuf> = missing.map(Path::to_owned).collect();
@@ -67,8 +68,8 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
         }
         synced.push(above);
         match File::open(above).and_then(|directory| directory.sync_all()) {
-            // This happens under systemd, where only root may open the parent directory. Syncing
-            // the whole file system may take long, so that is done only before the log exists.
+            // Under systemd, only root may open the parent directory. Sync the whole file system
+            // instead. That may take long, so do it only before the log exists.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 if !path.join("log").exists() {
                     rustix::fs::syncfs(File::open(path)?)?;
@@ -82,8 +83,8 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the names that a member created, and the first other name that a new volume wouldn't
-/// have.
+/// Lists a data directory. Returns the names that a member created, and the first foreign name, if
+/// any. Names that are normal on a new volume don't count as foreign.
 ///
 /// # Errors
 /// If the directory can't be read.
@@ -146,8 +147,8 @@ pub fn give_to_owner(path: &Path) -> io::Result<()> {
         .open(path)
         .and_then(|file| give(&file, &owner));
     match given {
-        // Containers may take this right from root, and network file systems do. The file may also
-        // be gone.
+        // Ignore these errors: in containers and on network file systems, root may lack the right
+        // to change owners. The file may also have been deleted.
         Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => Ok(()),
         given => given,
     }
@@ -155,11 +156,13 @@ pub fn give_to_owner(path: &Path) -> io::Result<()> {
 
 fn give(file: &File, owner: &Metadata) -> io::Result<()> {
     let found = file.metadata()?;
-    // A file with a second hard link could be anybody's, linked here by a user who wants to own it.
+    // Change only files that root owns. Skip files with a second hard link: a user could have
+    // linked any file here in order to become its owner.
     if found.uid() != 0 || (found.is_file() && found.nlink() > 1) {
         return Ok(());
     }
-    // Kubernetes gives volumes to a group.
+    // Kubernetes grants access to a volume through its group. If the directory is group-writable,
+    // make the file so too.
     let shared = match owner.mode() & 0o2020 {
         bits if bits & 0o020 == 0 || owner.gid() == 0 => 0,
         bits if found.is_dir() => 0o070 | bits,
@@ -179,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_new_volume_holds_does_not_count() {
+    fn the_default_contents_of_a_new_volume_are_ignored() {
         let directory = tempfile::tempdir().unwrap();
         for name in ["lost+found", ".snapshot", ".Trash-0", "System Volume Information"] {
             fs::create_dir(directory.path().join(name)).unwrap();
@@ -191,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_root_makes_belongs_to_the_owner_of_the_directory() {
+    fn files_that_root_creates_go_to_the_directorys_owner() {
         let directory = tempfile::tempdir().unwrap();
         if !rustix::process::geteuid().is_root() {
             // Only root can change a file's owner.
@@ -213,7 +216,7 @@ mod tests {
         }
         assert_eq!(owner(outside.path()), (0, 0), "it has names elsewhere");
 
-        // As Kubernetes leaves a volume.
+        // Set the owner and mode that Kubernetes gives a volume.
         std::os::unix::fs::chown(path, Some(0), Some(7602)).unwrap();
         fs::set_permissions(path, Permissions::from_mode(0o2775)).unwrap();
         make(&path.join("shared")).unwrap();

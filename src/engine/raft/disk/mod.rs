@@ -51,11 +51,11 @@ pub struct Disk {
     pub stall: Stall,
     /// The log's growth since the last snapshot.
     pub growth: Arc<Growth>,
-    /// Held as long as the directory is used.
+    /// The directory's lock file, held for as long as the disk is open.
     pub lock: Option<File>,
 }
 
-/// Opens the disk and checks all of it. Blocks.
+/// Opens the disk and verifies all of its contents. This call blocks.
 ///
 /// # Errors
 /// See [`StartError`].

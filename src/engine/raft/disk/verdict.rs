@@ -1,10 +1,10 @@
-//! Decides whether a disk is whole, empty or refused. The server, `ringfenced check` and the
-//! simulation share this verdict.
+//! Decides whether a disk is complete, is empty, or must be refused. The server, `ringfenced check`
+//! and the simulation share this verdict.
 //!
 //! A member that forgot a vote or an acknowledged entry could help to elect a leader that lacks
 //! committed entries. An empty disk is safe, because its member waits for
-//! [readmission](crate::readmission). A disk with only a part of its data looks like a member's, so
-//! it must be refused. Three steps find that:
+//! [readmission](crate::readmission). A disk with only a part of its data looks like a complete one
+//! to Raft, so it must be refused. Three steps find that:
 //!
 //! 1. [`expect_files`] finds missing and emptied files, before anything is opened or written.
 //! 2. The log's engine finds files that are cut short or come from another log.
@@ -65,7 +65,8 @@ impl Contents<'_> {
         let has_snapshots = covered.is_some() || unreadable.is_some();
         #[cfg(madsim)]
         ringfence_probes::plant!(SnapshotProvesMembership if has_snapshots && identity.is_none() => return Verdict::Whole);
-        // A leader's vote is durable before its snapshot is installed.
+        // A member saves the leader's vote before it installs that leader's snapshot. So a snapshot
+        // beside an empty log is plausible only if the member has followed a leader.
         let has_followed =
             identity.is_some_and(|identity| identity.takes_part) || log.vote.is_some_and(|vote| vote.committed);
         if has_snapshots && log.end().is_none() && !has_followed {
@@ -84,8 +85,8 @@ impl Contents<'_> {
                 None => refused("snapshots", &what),
             };
         }
-        // After a snapshot is installed, the commit mark may be durable before the log is purged.
-        // So the snapshot counts towards the log's end.
+        // Count the snapshot towards the log's end. After a snapshot is installed, the commit index
+        // may become durable before the log is purged up to it.
         let end = log.end().max(covered);
         if let Some(committed) = log.committed.map(|id| id.index).filter(|committed| end < Some(*committed)) {
             let end = end.unwrap_or(0);

@@ -11,16 +11,17 @@
 
 use std::collections::VecDeque;
 
-/// Chunks that sled may rewrite for one change, on average.
+/// The average number of chunks that sled may rewrite for one change.
 const CHUNKS_REWRITTEN: usize = 5;
-/// Bytes of index nodes, keys and headers that it may write for one change, on average.
+/// The average bytes of index nodes, keys and headers that sled may write for one change.
 const OVERHEAD_BYTES: usize = 1024;
 
 /// The bytes that may still be written before the next sync.
 pub struct Budget {
     bytes_max: usize,
     spent: usize,
-    /// Chunks as `(index, bytes)`, each larger than all later ones. The first is the log's largest.
+    /// The candidates for the log's largest chunk, as `(index, bytes)`. Each is larger than all
+    /// later ones, so the first is the current maximum.
     largest: VecDeque<(u64, usize)>,
 }
 
@@ -43,8 +44,8 @@ impl Budget {
         while self.largest.pop_front_if(|(index, _)| *index < first).is_some() {}
     }
 
-    /// Counts a change of this size. Returns false if a sync must come before it; the count then
-    /// starts again with this change.
+    /// Charges a change of `bytes` to the budget. Returns false if the caller must sync first; the
+    /// change is then charged to a fresh budget.
     pub fn spend(&mut self, bytes: usize) -> bool {
         let largest = self.largest.front().map_or(0, |(_, size)| *size);
         let cost = bytes + CHUNKS_REWRITTEN * largest + OVERHEAD_BYTES;

@@ -7,10 +7,10 @@ use bytes::{Bytes, BytesMut};
 
 /// Bytes of a key in the log's tree: the index, then the number of the chunk, both big-endian.
 const KEY_BYTES: usize = 12;
-/// Bytes before the record in its first chunk: the record's length.
+/// The size of the length prefix in a record's first chunk.
 pub const LENGTH_BYTES: usize = 4;
 
-/// A record that is put together from its chunks.
+/// A record that is being reassembled from its chunks.
 #[derive(Default)]
 pub struct Joined {
     index: u64,
@@ -23,7 +23,7 @@ impl Joined {
     /// Adds a chunk, given its [parsed key](parse_key).
     ///
     /// # Errors
-    /// If it isn't the record's next one.
+    /// If the chunk isn't the next one of the record.
     pub fn add(&mut self, (index, chunk): (u64, u32), value: &[u8]) -> io::Result<()> {
         if chunk != self.next_chunk || (chunk > 0 && index != self.index) {
             return Err(incomplete(index, "lacks a chunk"));
@@ -42,10 +42,10 @@ impl Joined {
         Ok(())
     }
 
-    /// Takes the record, if one was begun, and leaves this empty.
+    /// Returns the assembled record and resets `self`; `None` if no chunk was added.
     ///
     /// # Errors
-    /// If a part of it is missing.
+    /// If a part of the record is missing.
     pub fn take(&mut self) -> io::Result<Option<(u64, Bytes)>> {
         let joined = std::mem::take(self);
         if joined.next_chunk == 0 {

@@ -42,8 +42,8 @@ pub fn damage_behind_panic() -> Option<Flaw> {
 
 /// The log on a disk.
 pub struct DiskEngine {
-    /// Readers take the lock too: sled rewrites pages during reads, which rule 5 must not miss, and
-    /// no reader may see half of a record.
+    /// Readers take the lock too: sled rewrites pages during reads, which the write budget (rule 5
+    /// in `sled.rs`) must not miss, and no reader may see half of a record.
     log: Mutex<Log>,
     /// The database's directory.
     path: PathBuf,
@@ -77,8 +77,8 @@ impl DiskEngine {
         OPENING.set(None);
         let mut database = opened?;
         let (marked, tail) = (Marked::read(path)?, Tail::open(path, database.number())?);
-        // These come before any batch. Otherwise each refused start would raise the database's
-        // number, until it passed.
+        // Run these checks before writing any batch. Otherwise each refused start would raise the
+        // database's batch number, until the checks passed despite the loss.
         expect_one_log(path, &database, tail.as_ref(), marked)?;
         expect_all_batches(path, &database, tail.as_ref(), marked)?;
         let mut marker = SyncMarker::open(path, marked)?;
@@ -135,7 +135,8 @@ fn expect_all_batches(
 ) -> Result<(), Flaw> {
     let (marker, last) = (beside(path, sync_marker::SUFFIX), tail.map_or(database.number(), |tail| tail.last));
     let Some(Marked { number, digest, .. }) = marked else {
-        // Versions with a tail first wrote the marker after their second batch.
+        // A missing marker is acceptable only in a new log. Versions with a `log.tail` wrote no
+        // marker until their second batch, so allow them one batch.
         if database.id().is_some() || last > u64::from(tail.is_some()) {
             return Err(Flaw::new(&marker, "it is missing or damaged, so a lost end of the log would go unnoticed"));
         }
@@ -167,7 +168,8 @@ impl LogEngine for DiskEngine {
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
         let mut log = self.log.lock();
         let next = log.database.remove_some(indexes.clone())?;
-        // Earlier slices become durable with the next batch, or by rule 5.
+        // Sync only after the last slice. Earlier slices become durable with the next batch, or
+        // when the write budget forces a sync.
         if next == indexes.end {
             log.sync()?;
         }
@@ -200,7 +202,7 @@ impl LogEngine for DiskEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        // Without the lock, so that the status answers while the disk stalls.
+        // Don't take the log's lock, so that status requests are answered while the disk stalls.
         fs::metadata(self.path.join("db")).map_or(0, |file| file.len())
     }
 }

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use super::{DiskEngine, create, damage_behind_panic};
 use crate::engine::{Flaw, LogEngine, Mark, Write};
 
-/// The smallest segments that a released version made. With them sled reuses its file soonest.
+/// The smallest segment size that a released version used. Small segments make sled reuse its file
+/// soonest.
 const SEGMENT_BYTES: usize = 512 << 10;
 
 fn record(index: u64, bytes: usize) -> Bytes {
@@ -23,7 +24,8 @@ fn append(index: u64, bytes: usize) -> Write {
     Write::Append { index, record: record(index, bytes) }
 }
 
-/// A directory in memory if possible: no power is cut here, and syncs would take most of the time.
+/// Creates a temporary directory, in memory if possible. These tests cut no power, and real syncs
+/// would take most of their time.
 fn scratch() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
@@ -62,7 +64,8 @@ fn crashed(directory: &Path) -> TempDir {
     copied
 }
 
-/// Expects a refusal that blames this file, and the same one at each later start.
+/// Asserts that opening the log fails with an error that names this file, and that repeated
+/// attempts fail in the same way.
 fn assert_refused(directory: &Path, file: &str, words: &str) {
     for _ in 0..3 {
         let flaw = Flaw::of(&open(directory).err().unwrap(), Path::new("unnamed")).unwrap();
@@ -87,7 +90,8 @@ fn synced_writes_survive_two_crashes_and_need_no_tail() {
     assert!(!directory.path().join("log.tail").exists());
 }
 
-/// sled might panic again while it closes, which would end the process.
+/// The engine must not close the database during a panic: sled might panic again while it closes,
+/// which would abort the process.
 #[test]
 fn a_panic_leaves_the_disk_as_it_is() {
     let directory = scratch();
@@ -190,7 +194,7 @@ fn a_damaged_byte_is_noticed_or_harmless() {
     close(directory.path(), engine);
     let bytes = fs::read(directory.path().join("log/db")).unwrap();
     let mut noticed = 0;
-    // Every segment's header, and places within.
+    // Damage each segment's header, and several places inside each segment.
     for at in (0..bytes.len()).step_by(SEGMENT_BYTES / 8).chain([bytes.len() - 1]) {
         let (copy, mut damaged) = (crashed(directory.path()), bytes.clone());
         damaged[at] ^= 1;
@@ -218,7 +222,7 @@ fn a_database_that_lost_its_end_or_was_rolled_back_is_refused() {
     let bytes = fs::read(directory.path().join("log/db")).unwrap();
     let last = bytes.windows(100).position(|found| found == record(3, 100)).unwrap();
 
-    // The batch's number is there, and its last record isn't.
+    // Cut the file so that it keeps the batch's number but loses the batch's last record.
     let cut = crashed(directory.path());
     fs::write(cut.path().join("log/db"), &bytes[..last]).unwrap();
     assert_refused(cut.path(), "log/db", "its contents differ");
@@ -264,7 +268,7 @@ fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
             engine.verify().unwrap();
             change(&directory.path().join(name), &other.path().join(name));
             if name == "log/db" {
-                // This gives an emptied file a length again.
+                // Write again, so that an emptied file can't be recognized by its length.
                 sync(&engine, &[append(2, 10)]);
             }
             assert_eq!(engine.verify().unwrap_err().file, directory.path().join(name));

@@ -21,7 +21,8 @@ const ATTEMPTS_MAX: usize = 1000;
 /// How long to wait for the next thread. The pool is smaller if the system refused threads.
 const PARK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Blocks the waking thread until the sender that it hands over is dropped.
+/// A waker that blocks the thread that calls it. It hands over a sender, and dropping that sender
+/// releases the thread.
 struct Park(mpsc::Sender<mpsc::Sender<()>>);
 
 impl Wake for Park {
@@ -41,7 +42,8 @@ pub fn park_spare<F: Future>(flush: impl Fn() -> F) {
         let waker = Waker::from(Arc::new(Park(arrive)));
         let is_pending = |_: &usize| pin!(flush()).poll(&mut Context::from_waker(&waker)).is_pending();
         let parked = (0..ATTEMPTS_MAX).filter(is_pending).map_while(|_| arrivals.recv_timeout(PARK_TIMEOUT).ok());
-        // Parking all and then releasing one leaves a thread at work, however large the pool is.
+        // Park all threads and then release the first. That leaves one thread working, however
+        // large the pool is.
         parked.take(POOL_THREADS).collect::<Vec<_>>().into_iter().skip(1).for_each(std::mem::forget);
     });
 }

@@ -40,8 +40,8 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
     Err(Flaw { file, what: format!("it {state}, although {proof}") }.into())
 }
 
-/// Checks that no file of this log is missing or emptied, without opening any. `proof` names other
-/// evidence that the log was complete once, if the caller has some.
+/// Checks that no file of this log is missing or emptied, without opening any. If the caller has
+/// other evidence that the log once existed, `proof` describes it for the error message.
 ///
 /// # Errors
 /// A [`Flaw`] that names the file; otherwise the disk's I/O error.
@@ -60,8 +60,9 @@ pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     Ok(())
 }
 
-/// The files that a running engine has open. It would go on writing to them after they were deleted
-/// or replaced, and acknowledge writes that no restart can find.
+/// The identities (device and inode) of the files that a running engine has open. Without checking
+/// them, the engine would keep writing to deleted or replaced files, and acknowledge writes that no
+/// restart can find.
 pub struct OpenFiles(Vec<(PathBuf, (u64, u64))>);
 
 impl OpenFiles {

@@ -16,8 +16,8 @@ use crate::snapshots::files::{FileWriter, Files};
 
 /// A simulated disk, which outlives a node within the process. A clone is the same disk.
 ///
-/// After [`MemoryDisk::crash`], only synced data remains. After a node merely ended, all written
-/// data remains, as a kernel would keep it.
+/// After [`MemoryDisk::crash`], only synced data remains. If a node only exits, all written data
+/// remains, as a kernel would keep it.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -25,8 +25,8 @@ pub struct MemoryDisk {
     sync_blocker: Arc<SyncBlocker>,
 }
 
-/// Blocks the log's syncs while it is shut. In a simulation nothing may block, so syncs take
-/// simulated time instead.
+/// Blocks the log's syncs on request, for tests of stalled disks. In a simulation nothing may
+/// block, so syncs take simulated time instead.
 #[cfg(not(madsim))]
 #[derive(Debug, Default)]
 struct SyncBlocker {
@@ -43,11 +43,11 @@ impl SyncBlocker {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Counts the crashes. A handle of an earlier life is dead.
+    /// The number of crashes so far. Handles that were opened before the last crash stop working.
     generation: u64,
     log: Log,
     synced: Log,
-    /// Written since the last sync, in order.
+    /// The writes since the last sync, in order.
     pending: Vec<Write>,
     files: BTreeMap<String, Bytes>,
     fail_syncs: bool,
@@ -96,7 +96,7 @@ impl MemoryDisk {
         self.crash_keeping(0);
     }
 
-    /// As [`MemoryDisk::crash`], but the first `writes` unsynced writes have reached the disk.
+    /// Cuts the power like [`MemoryDisk::crash`], but the first `writes` unsynced writes survive.
     pub fn crash_keeping(&self, writes: usize) {
         let mut inner = self.inner.lock();
         let inner = &mut *inner;
@@ -149,7 +149,7 @@ impl MemoryDisk {
         self.inner.lock().fail_syncs = fail;
     }
 
-    /// Sets whether the log's syncs block their thread. Blocked ones continue after `false`.
+    /// Sets whether the log's syncs block their thread. Passing `false` releases the blocked ones.
     #[cfg(not(madsim))]
     pub fn hold_syncs(&self, hold: bool) {
         *self.sync_blocker.blocked.lock() = hold;
@@ -204,7 +204,8 @@ impl MemoryDisk {
         self.damage(index).then_some(index)
     }
 
-    /// Flips one bit of the newest file; its name, if there are files.
+    /// Flips one bit of the newest snapshot file. Returns its name, or `None` if there are no
+    /// files.
     pub fn rot_file(&self, number: u64) -> Option<String> {
         let mut inner = self.inner.lock();
         let (name, file) = inner.files.iter_mut().next_back()?;
@@ -215,7 +216,7 @@ impl MemoryDisk {
         Some(name.clone())
     }
 
-    /// The records that are durable, and a mark.
+    /// Returns the durable records, and the durable value of `mark`.
     #[cfg(madsim)]
     pub(crate) fn durable(&self, mark: Mark) -> (Vec<(u64, Bytes)>, Option<Bytes>) {
         let inner = self.inner.lock();
@@ -223,7 +224,7 @@ impl MemoryDisk {
         (records.collect(), inner.synced.marks.get(&mark).cloned())
     }
 
-    /// A handle on the log and the files, which a crash kills.
+    /// Opens a handle on the log and the files. The handle stops working at the next crash.
     pub(crate) fn open(&self) -> Handle {
         Handle { generation: self.inner.lock().generation, disk: self.clone() }
     }
@@ -270,7 +271,8 @@ impl LogEngine for Handle {
         self.disk.sync_blocker.wait_while_blocked();
         self.with(|inner| {
             if inner.fail_syncs {
-                // Like a kernel, drop the unwritten data, and report nothing at the next sync.
+                // Behave like Linux after a failed sync: drop the unwritten data, and let the next
+                // sync succeed.
                 inner.pending.clear();
                 return Err(io::Error::other("the sync failed (injected fault)"));
             }

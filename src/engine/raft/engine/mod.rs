@@ -1,8 +1,8 @@
-//! Stores the log, the vote and the marks: one trait with two implementations, [`disk`] and
-//! [`memory`].
+//! Stores the log's entries and its *marks*, which are single values such as the vote. There is one
+//! trait with two implementations, [`disk`] and [`memory`].
 //!
 //! An engine stores only bytes. The `log_store` encodes them and verifies their checksums, so it
-//! finds damage in the same way on both.
+//! finds damage in the same way on both engines.
 
 use std::{
     io,
@@ -100,7 +100,7 @@ pub enum Write {
     Mark {
         /// The mark to set.
         mark: Mark,
-        /// Its value.
+        /// The mark's new value.
         value: Bytes,
     },
     /// Removes records from the end of the log, the last one first.
@@ -116,7 +116,7 @@ pub enum Write {
 }
 
 /// A store for the log. Its calls block. One thread writes; any may read. The engine can't be used
-/// after a call that writes has failed, because it is unknown then what is durable.
+/// after a write has failed, because it is then unknown which data are durable.
 pub trait LogEngine: Send + Sync + 'static {
     /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. A crash
     /// before that may keep a prefix of them.
@@ -132,7 +132,7 @@ pub trait LogEngine: Send + Sync + 'static {
     fn sync(&self) -> io::Result<()>;
 
     /// Removes a slice from the front of these purged records, small enough not to delay the next
-    /// write. Returns the first index that may be left. A crash may undo the removal.
+    /// write. Returns the lowest index that may still be stored. A crash may undo the removal.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -166,7 +166,7 @@ pub trait LogEngine: Send + Sync + 'static {
     /// If the disk can't be read.
     fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>>;
 
-    /// Bytes on disk.
+    /// The log's size on disk, in bytes.
     fn disk_bytes(&self) -> u64;
 
     /// The simulated duration of a sync.
@@ -176,7 +176,7 @@ pub trait LogEngine: Send + Sync + 'static {
     }
 }
 
-/// The database's path with a suffix.
+/// Returns the path of a file beside the database: the database's path plus `suffix`.
 fn beside(database: &Path, suffix: &str) -> PathBuf {
     let mut name = database.as_os_str().to_owned();
     name.push(suffix);

@@ -1,15 +1,17 @@
-//! Names the rules of the disk, so that the power-cut test can break one and show that it notices.
+//! Names the disk code's durability rules, so that the power-cut test can break a rule and show
+//! that it notices the loss.
 //!
 //! Only builds with the feature `broken-rules` can break a rule. No server is built with it.
 
-/// A rule of the disk.
+/// A rule that the disk code follows to survive power cuts. The numbers refer to the list in
+/// `sled.rs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
-    /// Rule 1 of the database: a database is made under another name, synced and renamed.
+    /// Rule 1: a new database is created under another name, synced and renamed.
     MadeAside,
-    /// Rule 2: an interrupted open's leftovers are deleted.
+    /// Rule 2: files that an interrupted open left behind are deleted.
     LeftoversDeleted,
-    /// Rule 2: an open's writes are synced.
+    /// Rule 2: the writes that sled makes while opening are synced.
     OpenSynced,
     /// Rule 3: values are cut into chunks.
     Chunks,
@@ -19,11 +21,11 @@ pub enum Rule {
     Bounded,
     /// Rule 6: sled's flusher is off.
     NoFlusher,
-    /// The data directory's own name is synced.
+    /// The data directory's entry in its parent directory is synced.
     DirectorySynced,
-    /// A snapshot is synced before it gets its name.
+    /// A snapshot file is synced before it is renamed to its final name.
     SnapshotSynced,
-    /// A snapshot's name is synced before it counts.
+    /// A snapshot's rename is synced before the snapshot is relied on.
     SnapshotNameSynced,
 }
 
@@ -42,7 +44,7 @@ impl Rule {
         Self::SnapshotNameSynced,
     ];
 
-    /// Its name on a command line.
+    /// The rule's name on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::MadeAside => "made-aside",
@@ -59,7 +61,7 @@ impl Rule {
     }
 }
 
-/// Whether this rule is kept.
+/// Whether the code must follow this rule. Always true without the feature `broken-rules`.
 #[cfg(not(feature = "broken-rules"))]
 pub(crate) const fn kept(_rule: Rule) -> bool {
     true
@@ -77,13 +79,13 @@ mod broken {
     /// One bit for each broken rule.
     static BROKEN: AtomicU32 = AtomicU32::new(0);
 
-    /// Breaks exactly these rules, in the whole process.
+    /// Breaks these rules and restores all others, in the whole process.
     pub fn break_only(rules: &[Rule]) {
         let bits = rules.iter().fold(0, |bits, rule| bits | 1 << *rule as u32);
         BROKEN.store(bits, Ordering::Release);
     }
 
-    /// Whether this rule is kept.
+    /// Whether the code must follow this rule, because no test has broken it.
     pub fn kept(rule: Rule) -> bool {
         BROKEN.load(Ordering::Acquire) & 1 << rule as u32 == 0
     }

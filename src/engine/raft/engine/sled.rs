@@ -46,9 +46,10 @@ use crate::{failure::is_full, snapshots::files::sync_parent};
 /// The segment size of a new database. Larger segments allow larger batches with one sync (rule 5),
 /// but sled keeps up to two in memory. A database keeps its size: former versions chose 512 KiB.
 const SEGMENT_BYTES: usize = 2 << 20;
-/// Rule 3.
+/// The maximum size of a value in sled. Larger records are cut into chunks (rule 3).
 const CHUNK_BYTES: usize = 4 << 10;
-/// Chunks in the smallest slice of a purge. The next batch waits for one slice at most.
+/// The minimum number of chunks that one step of a purge removes. A purge proceeds in such slices,
+/// so that the next batch waits for one slice at most.
 const SLICE_CHUNKS_MIN: usize = 16;
 /// The size of sled's cache. It can be small, because the log store caches the newest entries.
 const CACHE_BYTES: u64 = 4 << 20;
@@ -56,9 +57,9 @@ const CACHE_BYTES: u64 = 4 << 20;
 /// hold it a little longer.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// In the tree of marks: the number of the last batch that was begun.
+/// The key, in the tree of marks, that holds the number of the last batch begun.
 const NUMBER: &[u8] = b"syncs";
-/// In the tree of marks: the log's random id.
+/// The key, in the tree of marks, that holds the log's random id.
 const ID: &[u8] = b"id";
 
 #[derive(Clone, Copy)]
@@ -72,7 +73,7 @@ pub struct Database {
     db: sled::Db,
     log: sled::Tree,
     marks: sled::Tree,
-    /// Rule 4: our own handle.
+    /// Our own handle on sled's file, for `fdatasync` (rule 4).
     file: File,
     budget: Budget,
     id: Option<u64>,
@@ -81,11 +82,11 @@ pub struct Database {
     in_batch: bool,
     /// The sum of the checksums of all keys and values, except the batch's number.
     digest: u64,
-    /// Chunks that the last call of [`Database::write`] appended.
+    /// The number of chunks that the last call of [`Database::write`] appended.
     appended: usize,
     /// The position in sled's own log at the last sync.
     synced_to: i64,
-    /// The file was seen to begin with a segment's header.
+    /// Whether the file began with a segment header at the last check.
     had_header: bool,
 }
 
@@ -132,7 +133,8 @@ impl Database {
             database.digest = database.digest.wrapping_add(checksum(&key, Some(&value)));
         }
         database.db.flush()?;
-        // These builds open many databases in one process, break rule 5, or control all threads.
+        // Don't park sled's threads in tests or in simulation. Those builds open many databases in
+        // one process, break rule 5, or control all threads themselves.
         if !cfg!(any(test, feature = "broken-rules", madsim)) {
             io_threads::park_spare(|| database.db.flush_async());
         }
@@ -143,9 +145,9 @@ impl Database {
         Ok(database)
     }
 
-    /// Repeats the batches of a former version's tail, of which `last` is the last. The database
-    /// may have a part of them already. Its number changes only after all of them, so the next
-    /// start repeats an interrupted replay from its beginning.
+    /// Replays the batches from an older version's `log.tail`; `last` is the number of the final
+    /// batch. The database may already hold some of them. Its batch number changes only at the end,
+    /// so after an interruption the next start replays them all again.
     ///
     /// # Errors
     /// Any error of `batches`, or of the disk.
@@ -156,8 +158,8 @@ impl Database {
         self.checking_space(Self::begin_batch)
     }
 
-    /// Drops a last record that a crash left incomplete, which was never acknowledged, and draws an
-    /// id if the log has none. Durable when this returns.
+    /// Drops a last record that a crash left incomplete, which was never acknowledged, and
+    /// generates a random id if the log has none. Durable when this returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -177,7 +179,7 @@ impl Database {
         self.end_batch()
     }
 
-    /// The log's id; `None` in a new database, and in one of a version without ids.
+    /// The log's id. `None` if the database is new, or comes from a version that stored no id.
     pub fn id(&self) -> Option<u64> {
         self.id
     }
@@ -273,8 +275,9 @@ impl Database {
         Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// Whether another program has emptied the file. Its length doesn't show that, because sled's
-    /// next write restores it. But sled erases a segment's header only while it opens.
+    /// Whether another program has emptied the file. The length doesn't show that, because sled's
+    /// next write extends the file again. A vanished segment header does, because sled itself
+    /// erases headers only while it opens.
     pub fn was_emptied(&mut self) -> bool {
         let has_header = self.has_header();
         std::mem::replace(&mut self.had_header, has_header) && !has_header
@@ -344,11 +347,12 @@ impl Database {
         Ok(())
     }
 
-    /// Rule 4.
+    /// Flushes sled, and then syncs its file (rule 4).
     fn sync(&mut self) -> io::Result<()> {
         self.db.flush()?;
         if kept(Rule::RealSync) {
-            // This never counts as a full disk: the kernel may have dropped the unwritten pages.
+            // Don't report a failed sync as a full disk, from which a member may resume: the kernel
+            // may have dropped the unwritten pages.
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
         let written = self.position() - self.synced_to;
@@ -357,17 +361,19 @@ impl Database {
         Ok(())
     }
 
-    /// The bytes that sled has written to its own log, ever.
+    /// The total number of bytes that sled has ever written to its internal log.
     fn position(&self) -> i64 {
         self.db.context.pagecache.log.stable_offset()
     }
 
     fn sync_file(&self) -> io::Result<()> {
-        // The kernel reports a failure once on each handle, so sled's would get it when it closes.
+        // The kernel reports a failed sync once to each file handle. sled would see the error when
+        // it closes, and panic, so keep the database open.
         self.file.sync_data().inspect_err(|_| self.leave_open())
     }
 
-    /// Keeps sled from ever closing the database. It would sync then, and panic if that fails.
+    /// Leaks the database, so that sled never closes it. Closing would sync, and sled panics if
+    /// that fails.
     fn leave_open(&self) {
         std::mem::forget(self.db.clone());
     }
@@ -386,8 +392,8 @@ impl Database {
 }
 
 impl Drop for Database {
-    /// Syncs before sled does, so that a failure is no panic. During a panic the database stays
-    /// open, because a second panic would end the process.
+    /// Syncs before sled does, because sled panics if its own sync fails. During a panic the
+    /// database stays open, because a second panic would abort the process.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.leave_open();
@@ -397,7 +403,7 @@ impl Drop for Database {
     }
 }
 
-/// A key's share of the digest.
+/// The checksum that one key and its value contribute to the digest.
 fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
     let Some(value) = value.filter(|_| key != NUMBER) else { return 0 };
     let mut hasher = crc32fast::Hasher::new();
@@ -419,7 +425,7 @@ fn segment_bytes(path: &Path) -> io::Result<usize> {
     size.ok_or_else(|| Flaw::new(&conf, "it doesn't state the log's segment size").into())
 }
 
-/// Rule 6.
+/// Builds sled's configuration, with its background flusher turned off (rule 6).
 fn config(path: &Path, segment_bytes: usize) -> sled::Config {
     sled::Config::new()
         .path(path)
@@ -458,7 +464,7 @@ fn sync_all(path: &Path) -> io::Result<()> {
     sync_parent(path)
 }
 
-/// Rule 2.
+/// Deletes the `snap.*.generating` files that an interrupted open left behind (rule 2).
 fn remove_half_written(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;

@@ -20,7 +20,7 @@ fn open(directory: &Path) -> Database {
 }
 
 #[test]
-fn records_of_every_size_come_back() {
+fn records_of_every_size_are_read_back() {
     let directory = tempfile::tempdir().unwrap();
     let sizes = [0, 1, CHUNK_BYTES - 5, CHUNK_BYTES - 4, CHUNK_BYTES - 3, 2 * CHUNK_BYTES - 4, 3 << 20];
     let mut database = open(directory.path());
@@ -41,7 +41,7 @@ fn records_of_every_size_come_back() {
     assert_eq!(database.mark(Mark::Purged).unwrap(), None);
 }
 
-/// sled syncs when it closes, and panics if that fails.
+/// sled syncs when it closes the database, and would panic if that sync failed too.
 #[test]
 fn after_a_failed_sync_the_database_is_never_closed() {
     for fails in [false, true] {
@@ -49,7 +49,7 @@ fn after_a_failed_sync_the_database_is_never_closed() {
         let mut database = open(directory.path());
         append(&mut database, 0, 10);
         if fails {
-            // A device that can't be synced.
+            // Swap in a device that can't be synced.
             database.file = File::open("/dev/null").unwrap();
         }
         assert_eq!(database.end_batch().is_err(), fails);
@@ -60,13 +60,13 @@ fn after_a_failed_sync_the_database_is_never_closed() {
 }
 
 #[test]
-fn a_purge_goes_in_slices_that_outgrow_the_last_batch() {
+fn a_purge_removes_slices_larger_than_the_last_batch() {
     let directory = tempfile::tempdir().unwrap();
     let mut database = open(directory.path());
     let slice = SLICE_CHUNKS_MIN as u64;
     let small: Vec<_> = (0..100).map(|index| Write::Append { index, record: record(index, 10) }).collect();
     database.write(&small).unwrap();
-    // Ten chunks.
+    // This record takes ten chunks.
     append(&mut database, 100, 9 * CHUNK_BYTES);
     assert_eq!(database.remove_some(0..101).unwrap(), slice + 10);
     assert_eq!(database.remove_some(slice + 10..101).unwrap(), 2 * slice + 10);
@@ -120,7 +120,8 @@ fn leftovers_of_an_interrupted_open_or_creation_do_no_harm() {
     assert_eq!(Database::open(&directory.path().join("other")).unwrap().bounds().unwrap(), None);
 }
 
-/// sled skips the rest of an older segment after a damaged record, and keeps all later ones.
+/// After a damaged record, sled silently skips the rest of that segment but keeps all later
+/// segments. Only the digest reveals that loss.
 #[test]
 fn the_digest_shows_a_change_that_the_database_has_lost() {
     let directory = tempfile::tempdir().unwrap();

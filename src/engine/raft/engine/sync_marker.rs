@@ -1,8 +1,9 @@
-//! `log.synced`, a small file beside the database that tells a torn end from damage.
+//! `log.synced`, a small file beside the database that distinguishes a torn last write from damage.
 //!
-//! sled takes a broken record for the end of what was written, or skips the rest of its segment.
-//! That is right after a power cut. But durable data that rot later look the same, and would vanish
-//! unnoticed. So the marker says which batch was durable last, and what the database held then.
+//! sled treats a broken record as the end of its data, or skips the rest of its segment. That is
+//! right after a power cut. But durable data that are corrupted later look the same, and would
+//! vanish unnoticed. So the marker says which batch was durable last, and what the database held
+//! then.
 //!
 //! The marker holds no data of the log. It is written after the database's sync, and isn't synced
 //! itself. So after a power cut it may be older than the database, but never newer.
@@ -19,7 +20,7 @@ use crate::snapshots::files::sync_parent;
 
 /// The marker's name is the database's with this suffix.
 pub const SUFFIX: &str = ".synced";
-/// Bytes of a stamp: a number and its checksum.
+/// The size of a stamp, which is a number followed by its checksum.
 pub const STAMP_BYTES: usize = 12;
 
 /// The contents of a marker: three stamps.
@@ -27,11 +28,12 @@ pub const STAMP_BYTES: usize = 12;
 pub struct Marked {
     /// The number of the last batch that is known to be durable.
     pub number: u64,
-    /// The log's random id. Batch numbers are alike on all members, so only this tells another
-    /// member's marker from the right one.
+    /// The log's random id. Members have similar batch numbers, so only the id reveals a marker
+    /// that was copied from another member.
     pub id: Option<u64>,
-    /// The database's digest after that batch. Versions with a [tail](super::tail) overwrite only
-    /// the number, which is this stamp's salt. So `None` says that such a version wrote last.
+    /// The database's digest after that batch. Its checksum is salted with the batch number, and
+    /// versions with a [tail](super::tail) overwrite only that number. So `None` means that such a
+    /// version wrote the marker last.
     pub digest: Option<u64>,
 }
 
@@ -75,7 +77,7 @@ impl SyncMarker {
         Ok(Self { file, path, marked })
     }
 
-    /// The contents that the file must have.
+    /// The contents that the marker's file should currently have.
     pub fn marked(&self) -> Option<Marked> {
         self.marked
     }
@@ -102,7 +104,8 @@ impl SyncMarker {
     }
 }
 
-/// Encodes a number with a checksum. The salt keeps older bytes at the same place from counting.
+/// Encodes a number with a salted checksum. The salt makes stale bytes at the same offset fail the
+/// check.
 fn stamp(number: u64, salt: &[u8]) -> [u8; STAMP_BYTES] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(salt);

@@ -22,24 +22,25 @@ use super::{
 
 /// The tail's name is the database's with this suffix.
 pub const SUFFIX: &str = ".tail";
-/// Bytes of a segment. A tail was only used once it had a whole one.
+/// The size of a segment. Older versions used a tail only once it held a whole segment.
 pub const SEGMENT_BYTES: usize = 4 << 20;
 const PAGE_BYTES: usize = 4096;
-/// Format and version (4 bytes), length of the writes (4), number (8), salt (8), checksum (4).
+/// The size of a frame's header: format and version (4 bytes), length of the writes (4), batch
+/// number (8), salt (8), checksum (4).
 const HEADER_BYTES: usize = 28;
 
-/// The batches of a tail that follow the database's.
+/// The batches in `log.tail` that are newer than the database's last batch.
 pub struct Tail {
     file: File,
     /// The file's path.
     pub path: PathBuf,
     /// The number of the database's last batch.
     after: u64,
-    /// The segments with later batches, in the order of those.
+    /// The segments that hold newer batches, ordered by batch number.
     segments: Vec<u64>,
-    /// The number of the log's last batch, here or in the database.
+    /// The number of the log's last batch, in the tail or in the database.
     pub last: u64,
-    /// The log ids that its frames carry.
+    /// The ids of the logs that the tail's frames say they belong to.
     pub ids: BTreeSet<u64>,
 }
 
@@ -63,7 +64,9 @@ impl Tail {
             opened => opened?,
         };
         let count = file.metadata()?.len() / SEGMENT_BYTES as u64;
-        // A killed server may have left its last frame unsynced, and a repeated move must find it.
+        // Sync the tail first. A killed server may have left its last frame unsynced, and if a
+        // power cut interrupts the move into the database, the next start must find the same
+        // frames.
         file.sync_all()?;
         let mut tail = Self { file, path, after, segments: Vec::new(), last: after, ids: BTreeSet::new() };
         let mut runs = Vec::new();
@@ -99,7 +102,7 @@ impl Tail {
         })
     }
 
-    /// Reads the frames of a segment, as far as they follow one another.
+    /// Reads the frames of a segment, up to the first one that doesn't continue the sequence.
     fn frames(&self, segment: u64) -> io::Result<Vec<Frame>> {
         let mut bytes = vec![0; SEGMENT_BYTES];
         self.file.read_exact_at(&mut bytes, segment * SEGMENT_BYTES as u64)?;

@@ -6,29 +6,30 @@ use tokio::time::Instant;
 
 use crate::types::{LogEntry, Payload};
 
-/// Bytes that the cache keeps once they are durable. A follower that lags by more is served from
-/// the disk.
+/// The maximum size of the durable entries in the cache. A follower that lags by more is served
+/// from the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
 /// Durable entries are also evicted after one to two times this age. With few writes the cache
 /// would otherwise keep minutes of entries that are never read again.
 const AGE: Duration = Duration::from_millis(500);
 
-/// Consecutive entries up to the end of the log.
+/// A cache of consecutive entries that ends with the log's last entry.
 #[derive(Default)]
 pub struct Cache {
     entries: VecDeque<LogEntry>,
     bytes: usize,
     /// Entries below this index are on the disk.
     durable: u64,
-    /// When the log's end was noted last, and the index that it had.
+    /// The latest sample of the log's end, as a time and an index. A new sample is taken once this
+    /// one is `AGE` old.
     noted: Option<(Instant, u64)>,
-    /// The end that was noted before that. Entries below it are old.
+    /// The index from the previous sample. Entries below it are old enough to evict.
     old: u64,
 }
 
 impl Cache {
-    /// Index of the first entry here, if there is one.
+    /// The index of the first cached entry, if there is one.
     pub fn first(&self) -> Option<u64> {
         self.entries.front().map(|entry| entry.log_id.index)
     }
@@ -54,7 +55,7 @@ impl Cache {
         }
     }
 
-    /// Forgets this entry and all after it.
+    /// Removes the entry at `from` and all later ones.
     pub fn truncate(&mut self, from: u64) {
         while self.entries.back().is_some_and(|entry| entry.log_id.index >= from) {
             if let Some(entry) = self.entries.pop_back() {
@@ -65,14 +66,14 @@ impl Cache {
         self.old = self.old.min(from);
     }
 
-    /// Forgets this entry and all before it.
+    /// Removes the entry at `upto` and all earlier ones.
     pub fn purge(&mut self, upto: u64) {
         while self.first().is_some_and(|first| first <= upto) {
             self.pop_front();
         }
     }
 
-    /// Entries of these indexes, until their bytes pass the limit.
+    /// Returns the cached entries in `indexes`, and stops once their size reaches `bytes_max`.
     pub fn read(&self, indexes: Range<u64>, bytes_max: usize) -> Vec<LogEntry> {
         let Some(first) = self.first() else { return Vec::new() };
         let Some(skip) = indexes.start.checked_sub(first) else { return Vec::new() };
@@ -92,7 +93,7 @@ impl Cache {
     }
 }
 
-/// About the bytes of an entry on the wire.
+/// Estimates an entry's size on the wire, in bytes.
 pub fn size(entry: &LogEntry) -> usize {
     match &entry.payload {
         Payload::Normal(proposal) => proposal.bytes.len() + 32,
@@ -100,8 +101,8 @@ pub fn size(entry: &LogEntry) -> usize {
     }
 }
 
-/// About the bytes of an entry in memory: the encoded one, and the decoded one that it carries
-/// along, whose requests are slices of that.
+/// Estimates an entry's size in memory, in bytes. An entry is kept both encoded and decoded, but
+/// the decoded requests only point into the encoded bytes.
 fn weight(entry: &LogEntry) -> usize {
     const ENTRY: usize = 384;
     const REQUEST: usize = 512;

@@ -45,10 +45,10 @@ use super::{
     types::{Flushed, LogEntry, LogId, TypeConfig, Vote},
 };
 
-/// Bytes of entries that one request to a follower carries, beyond its last entry. Well under the
-/// limit of a message, which must hold them and one more of the largest.
+/// The size at which a replication request takes no further entries. It is well under the message
+/// limit, because the last entry may exceed it and may be of the largest size.
 pub const REPLICATE_BYTES_MAX: usize = 4 << 20;
-/// Bytes of entries that are read at a time for applying.
+/// The bytes of entries that are read at a time in order to apply them.
 const APPLY_BYTES_MAX: usize = 1 << 20;
 
 tokio::task_local! {
@@ -57,7 +57,7 @@ tokio::task_local! {
     pub static NEXT_ENTRY_PURGED: Arc<AtomicBool>;
 }
 
-/// The log. Clones are the same log.
+/// The Raft log. Clones share one log.
 #[derive(Clone)]
 pub struct LogStore {
     shared: Arc<Shared>,
@@ -67,8 +67,8 @@ struct Shared {
     engine: Arc<dyn LogEngine>,
     storage: Storage,
     index: Arc<Mutex<Index>>,
-    /// Entries above this index aren't purged: the snapshot before the newest ends here, and with
-    /// them it can still be used.
+    /// Entries above this index are never purged. The second-newest snapshot ends here, and needs
+    /// those entries in case the newest one is damaged.
     floor: AtomicU64,
     growth: Arc<Growth>,
     free_space: FreeSpace,
@@ -79,20 +79,20 @@ struct Shared {
 #[derive(Default)]
 struct Index {
     purged: Option<LogId>,
-    /// Index of the first entry, or where the next one goes if there are none.
+    /// The index of the first entry. If the log is empty, the index that the next entry gets.
     first: u64,
     /// The id of the last entry, if there are any after the purged ones.
     last: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
-    /// The committed mark is still to be written.
+    /// The commit index has changed since it was last written to disk.
     committed_is_new: bool,
     cache: Cache,
     sizes: Sizes,
 }
 
 impl Index {
-    /// Takes the committed mark, if it is still to be written.
+    /// Returns the encoded commit index if it still has to be written, and clears that flag.
     fn take_committed(&mut self) -> Option<Bytes> {
         let committed = self.committed.filter(|_| std::mem::take(&mut self.committed_is_new))?;
         Some(record::seal_mark(Mark::Committed, &codec::log_id_to(&committed).encode_to_vec()))
@@ -107,7 +107,8 @@ impl Progress for Mutex<Index> {
     #[cfg(not(madsim))]
     fn take_committed(&self) -> Option<Bytes> {
         let mut index = self.lock();
-        // While a snapshot is installed, the mark may be ahead of everything on the disk.
+        // While a snapshot is being installed, the commit index may be ahead of everything on the
+        // disk. Don't write it until the log has caught up.
         let (committed, end) = index.committed.zip(index.last.or(index.purged))?;
         (committed <= end && committed.index <= end.index).then(|| index.take_committed()).flatten()
     }
@@ -136,7 +137,7 @@ impl LogStore {
         Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, growth, free_space, stall }) })
     }
 
-    /// Index of the last entry that was purged.
+    /// The index of the last purged entry.
     pub fn purged(&self) -> Option<u64> {
         self.shared.index.lock().purged.map(|id| id.index)
     }
@@ -172,8 +173,8 @@ impl LogStore {
         self.shared.floor.store(index, Ordering::Release);
     }
 
-    /// In simulation: waits as long as the disk takes for a file, which is written and synced at
-    /// once there.
+    /// In simulation, waits as long as writing and syncing a file would take. The simulated disk
+    /// itself writes files instantly.
     #[cfg(madsim)]
     pub async fn file_written(&self) {
         /// One sync for the file and one for its directory.
@@ -181,7 +182,7 @@ impl LogStore {
         tokio::time::sleep(self.shared.engine.sync_time() * SYNCS).await;
     }
 
-    /// Bytes on disk.
+    /// The log's size on disk, in bytes.
     pub fn disk_bytes(&self) -> u64 {
         self.shared.engine.disk_bytes()
     }
@@ -193,7 +194,7 @@ impl LogStore {
             Some(value) => Job::Mark { mark: Mark::Committed, value, done },
             None => Job::Sync { done },
         });
-        // An error has become the node's failure already.
+        // Ignore the result: the worker has already recorded any error as the node's failure.
         let _ = synced.await;
         let shared = self.shared.clone();
         let _ = blocking(move || shared.storage.close()).await;
@@ -223,7 +224,7 @@ impl LogStore {
                 }
             };
             match self.read_disk(from_disk.clone(), end, bytes_max).await {
-                // They were purged after the check.
+                // The entries were purged while they were being read, so try again.
                 Err(_) if self.shared.index.lock().first > from_disk.start => {}
                 read => return read,
             }
@@ -280,7 +281,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 return Ok(entries);
             }
             if !begins_at(&more, next) {
-                // All before it was purged meanwhile.
+                // The entries read so far were purged meanwhile. Drop them, so that the result has
+                // no gap.
                 entries.clear();
             }
             entries.extend(more);
@@ -289,9 +291,9 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
     /// Returns no entries if the first one is purged; see [`NEXT_ENTRY_PURGED`].
     ///
-    /// A stream to a follower may begin, or go on, after the purge of what it was to send next:
-    /// openraft takes up an older order again while a snapshot is on its way. Later entries, sent
-    /// behind the ones that the follower has, would leave a hole in its log.
+    /// A replication stream may ask for an entry that is already purged, because openraft resumes
+    /// an older replication command while a snapshot is in flight. Returning the later entries
+    /// instead would leave a gap in the follower's log.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, io::Error> {
         let entries = self.read(start, end, REPLICATE_BYTES_MAX).await?;
         if begins_at(&entries, start) {
@@ -313,7 +315,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let pages = futures::stream::unfold(Some((self.clone(), start)), move |state| async move {
             let (log, next) = state?;
             match log.read(next, end, APPLY_BYTES_MAX).await {
-                // Entries are never purged before they are applied.
+                // Entries are never purged before they are applied, so a gap here is an error.
                 Ok(entries) if !entries.is_empty() && !begins_at(&entries, next) => {
                     Some((vec![Err(missing(next))], None))
                 }
@@ -367,8 +369,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // The mark says how far a restart may apply without asking another member, so nobody waits
-        // for it. It is written with the next entries, or when the worker is idle.
+        // The stored commit index only says how far a restart may apply without asking another
+        // member, so don't wait for it to be durable. It is written with the next entries, or when
+        // the worker is idle.
         if let Some(committed) = committed {
             let mut index = self.shared.index.lock();
             index.committed = Some(committed);
@@ -379,8 +382,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         let index = self.shared.index.lock();
-        // After a crash the mark, which goes along with later batches, is never ahead of the
-        // entries. It can be behind what was purged after an installed snapshot.
+        // Never report a commit index beyond the log's end. The index is written with later
+        // batches, so a crash doesn't leave it ahead of the entries. It may lag behind the purged
+        // index after a snapshot was installed.
         Ok(index.committed.min(index.last.or(index.purged)))
     }
 
@@ -450,8 +454,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 impl LogStore {
-    /// A purge within the log stops at the floor. One that goes past its end, after a snapshot was
-    /// installed, doesn't.
+    /// Limits a purge to the floor, the index above which entries must be kept. A purge past the
+    /// log's end, which follows an installed snapshot, isn't limited.
     async fn lower_to_floor(&self, upto: LogId) -> io::Result<LogId> {
         let floor = self.shared.floor.load(Ordering::Acquire);
         let past_end = self.shared.index.lock().last.is_none_or(|last| last.index < upto.index);
@@ -459,7 +463,8 @@ impl LogStore {
             return Ok(upto);
         }
         let entry = self.read(floor, floor + 1, 1).await?.into_iter().next();
-        // Below the first entry there is nothing to purge: the purged mark stays as it is.
+        // If the floor is below the first entry, there is nothing to purge, so keep the current
+        // purged id.
         Ok(entry.map_or_else(|| self.shared.index.lock().purged.unwrap_or(upto), |entry| entry.log_id))
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{codec, engine::Mark, types::LogEntry};
 
-/// Bytes of the checksum before the rest.
+/// The size of the checksum with which each record begins.
 const CHECKSUM_BYTES: usize = 4;
 
 /// Encodes an entry. The checksum covers the index too, so a misplaced record counts as damage.

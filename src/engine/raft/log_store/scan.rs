@@ -15,7 +15,7 @@ use crate::{
     types::{LogEntry, LogId, Vote},
 };
 
-/// Bytes of records that are read at a time.
+/// The bytes of records that are read at a time.
 const READ_BYTES_MAX: usize = 4 << 20;
 
 /// A summary of an intact log.
@@ -27,7 +27,7 @@ pub struct Scan {
     pub committed: Option<LogId>,
     /// The vote.
     pub vote: Option<Vote>,
-    /// The last entry, if any follow the purged ones.
+    /// The last entry; `None` if no entries follow the purged ones.
     pub last: Option<LogId>,
     pub(super) sizes: Sizes,
 }
@@ -42,10 +42,10 @@ impl Scan {
         Self::visiting(engine, |_| {})
     }
 
-    /// As [`Scan::of`], and passes each entry to `visit`, in order.
+    /// Scans the log like [`Scan::of`], and also passes each entry to `visit`, in order.
     ///
     /// # Errors
-    /// As [`Scan::of`].
+    /// See [`Scan::of`].
     pub fn visiting(engine: &dyn LogEngine, mut visit: impl FnMut(LogEntry)) -> io::Result<Self> {
         let vote = mark::<pb::Vote>(engine, Mark::Vote)?;
         let mut scan = Self {
@@ -79,7 +79,7 @@ impl Scan {
         Ok(scan)
     }
 
-    /// The index of the first entry, or where it goes if there is none.
+    /// The index of the first entry. If the log is empty, the index that the next entry gets.
     pub fn first(&self) -> u64 {
         self.purged.map_or(0, |purged| purged.index + 1)
     }

@@ -2,15 +2,16 @@
 
 use std::collections::VecDeque;
 
-/// Bytes of a step, at least. A log of a gigabyte has 16 000.
+/// The minimum size of a step, in bytes. A log of one gigabyte has about 16 000 steps.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// The bytes of the log's entries, summed up from an entry that may be gone.
+/// Running totals of the entries' sizes. Only differences matter, because the totals may include
+/// entries that are purged by now.
 #[derive(Debug, Default)]
 pub struct Sizes {
-    /// The last entry of each step, and the bytes up to there.
+    /// For each step, the index of its last entry and the running total up to that entry.
     steps: VecDeque<(u64, u64)>,
-    /// The bytes up to the last entry.
+    /// The running total up to the log's last entry.
     total: u64,
 }
 
@@ -23,7 +24,7 @@ impl Sizes {
         }
     }
 
-    /// Forgets this entry and all after it, along with the rest of their step.
+    /// Removes the entry at `from` and all later ones, along with the rest of their steps.
     pub fn truncate(&mut self, from: u64) {
         while self.steps.back().is_some_and(|(index, _)| *index >= from) {
             self.steps.pop_back();
@@ -31,15 +32,15 @@ impl Sizes {
         self.total = self.steps.back().map_or(0, |(_, total)| *total);
     }
 
-    /// Forgets this entry and all before it.
+    /// Removes the steps that a purge up to `upto` has made unnecessary.
     pub fn purge(&mut self, upto: u64) {
         while self.steps.get(1).is_some_and(|(index, _)| *index <= upto) {
             self.steps.pop_front();
         }
     }
 
-    /// The first index such that the entries after it, up to `last`, take no more than these bytes,
-    /// but for a step. `None` if all together don't.
+    /// Returns the lowest index such that the entries after it, up to `last`, fit into `bytes`. The
+    /// result is accurate to one step. Returns `None` if all entries fit.
     pub fn before(&self, last: u64, bytes: u64) -> Option<u64> {
         let upto = self.steps.partition_point(|(index, _)| *index <= last);
         let (_, total) = self.steps.get(upto.checked_sub(1)?)?;
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bound_on_bytes_leaves_the_newest_entries() {
+    fn a_byte_limit_keeps_the_newest_entries() {
         let mut sizes = Sizes::default();
         (1..=10).for_each(|index| sizes.add(index, STEP_BYTES));
         assert_eq!(sizes.before(10, 3 * STEP_BYTES), Some(7), "8, 9 and 10 stay");

@@ -22,55 +22,55 @@ pub type Done = tokio::sync::oneshot::Sender<io::Result<()>>;
 /// How often the worker checks that the log's files are still in place.
 #[cfg(not(madsim))]
 const VERIFY_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
-/// How long the worker waits for more entries before it stores the committed mark on its own. That
-/// takes a sync, which a busy log must not wait for.
+/// How long the worker waits for more entries before it writes the commit index in a batch of its
+/// own. That takes a sync, which a busy log must not wait for.
 #[cfg(not(madsim))]
 const IDLE_AFTER: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// A request to the worker.
 pub enum Job {
-    /// Entries at the end of the log.
+    /// Appends entries to the log.
     Append {
-        /// A new committed mark, which covers only earlier entries.
+        /// A new commit index to write in the same batch. It covers only earlier entries.
         committed: Option<Bytes>,
         /// The records, with consecutive indexes.
         records: Vec<(u64, Bytes)>,
-        /// Called when they are durable.
+        /// The callback for when the records are durable.
         flushed: Flushed,
     },
-    /// A mark that must be durable.
+    /// Writes a mark, such as the vote, and syncs it.
     Mark {
         /// The mark to write.
         mark: Mark,
-        /// Its value.
+        /// The mark's encoded value.
         value: Bytes,
-        /// Told when it is durable.
+        /// Notified when the mark is durable.
         done: Done,
     },
-    /// Removes this entry and all after it.
+    /// Removes entries from the end of the log.
     Truncate {
         /// The first index to remove.
         from: u64,
-        /// Told when that is durable.
+        /// Notified when the truncation is durable.
         done: Done,
     },
-    /// Removes this entry and all before it, after the mark is durable.
+    /// Writes the purged mark. The entries up to `upto` are removed once that mark is durable.
     Purge {
         /// The last index to remove.
         upto: u64,
-        /// The mark's value.
+        /// The encoded value of the purged mark.
         value: Bytes,
-        /// Told when the mark is durable.
+        /// Notified when the mark is durable.
         done: Done,
     },
     /// Waits for all earlier jobs.
     Sync {
-        /// Told when everything before is durable.
+        /// Notified when all earlier jobs are durable.
         done: Done,
     },
 }
 
-/// A waiter for a batch.
+/// A caller that waits for a batch to become durable.
 enum Waiter {
     Append(Flushed),
     Other(Done),
@@ -80,7 +80,7 @@ enum Waiter {
 struct Batch {
     writes: Vec<Write>,
     waiters: Vec<Waiter>,
-    /// Index of its last entry, if it has entries.
+    /// The index of the batch's last entry, if it has entries.
     last: Option<u64>,
 }
 
@@ -96,7 +96,8 @@ pub trait Progress: Send + Sync {
     /// Records that all entries up to this index are durable.
     fn durable(&self, last: u64);
 
-    /// Takes the committed mark if it is new, and all its entries were submitted to the worker.
+    /// Returns the encoded commit index if it still has to be written, and all entries that it
+    /// covers were submitted to the worker.
     #[cfg(not(madsim))]
     fn take_committed(&self) -> Option<Bytes>;
 }
@@ -105,7 +106,7 @@ pub trait Progress: Send + Sync {
 pub struct Worker {
     engine: Arc<dyn LogEngine>,
     failure: Arc<Failure>,
-    /// Told when a batch is begun and ended.
+    /// The stall detector, which is notified when each batch begins and ends.
     stall: Stall,
     progress: Arc<dyn Progress>,
     /// Purged entries that are still on the disk.
@@ -113,7 +114,8 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// `first`: index of the first record in the engine, or where it would be.
+    /// Creates a worker. `first` is the index of the engine's first record or, if it is empty, of
+    /// the next one.
     pub fn new(
         engine: Arc<dyn LogEngine>,
         failure: Arc<Failure>,
@@ -141,7 +143,8 @@ impl Worker {
         self.finish(batch, &result);
     }
 
-    /// Returns a job that stores a new committed mark. It must follow all queued jobs.
+    /// Returns a job that stores the commit index, if that has changed. The job must run after all
+    /// queued jobs.
     #[cfg(not(madsim))]
     fn committed_job(&self) -> Option<Job> {
         let (value, (done, _)) = (self.progress.take_committed()?, tokio::sync::oneshot::channel());
@@ -205,7 +208,7 @@ impl Worker {
             let result = result.as_ref().copied().map_err(|error| io::Error::new(error.kind(), error.to_string()));
             match waiter {
                 Waiter::Append(flushed) => flushed.io_completed(result),
-                // The waiter may be gone.
+                // Ignore a send error: the caller may have stopped waiting.
                 Waiter::Other(done) => drop(done.send(result)),
             }
         }
@@ -281,15 +284,15 @@ impl Worker {
 
 /// The handle of the worker.
 pub enum Storage {
-    /// A thread of its own.
+    /// The worker runs on its own thread.
     #[cfg(not(madsim))]
     Thread {
-        /// Absent once it was closed.
+        /// The job queue; `None` after closing.
         jobs: Mutex<Option<std::sync::mpsc::Sender<Job>>>,
-        /// Absent once it was joined.
+        /// The thread; `None` once it was joined.
         thread: Mutex<Option<std::thread::JoinHandle<()>>>,
     },
-    /// A task. Absent once it was closed.
+    /// In simulation, the worker is a task. This is its job queue, or `None` after closing.
     #[cfg(madsim)]
     Task(Mutex<Option<tokio::sync::mpsc::UnboundedSender<Job>>>),
 }
@@ -339,7 +342,7 @@ impl Storage {
     pub fn submit(&self, job: Job) {
         let Self::Thread { jobs, .. } = self;
         if let Some(jobs) = jobs.lock().as_ref() {
-            // The thread ends only when it is closed.
+            // The send can't fail: the thread runs until the queue is closed.
             let _ = jobs.send(job);
         }
     }
@@ -381,7 +384,7 @@ impl Storage {
     pub fn submit(&self, job: Job) {
         let Self::Task(jobs) = self;
         if let Some(jobs) = jobs.lock().as_ref() {
-            // The task ends only when it is closed.
+            // The send can't fail: the task runs until the queue is closed.
             let _ = jobs.send(job);
         }
     }
@@ -420,7 +423,7 @@ mod tests {
         disk.crash();
         worker.run(Vec::new());
         assert!(failure.message().is_some());
-        // Otherwise the thread would spin.
+        // If a failed worker still reported work, its thread would spin.
         assert!(!worker.has_more());
     }
 

@@ -25,7 +25,7 @@ pub struct Admission {
     pub node: u64,
     /// This member's instance id.
     pub instance: InstanceId,
-    /// Admission notifies this when a sender proves that the cluster already exists.
+    /// Notified when a sender proves that the cluster already exists.
     pub participation: Participation,
     /// Receives the alarm about a sender from another instance.
     pub alarms: Alarms,
@@ -44,10 +44,10 @@ impl Admission {
         }
     }
 
-    /// As [`Self::check`], but admits every instance.
+    /// Checks the cluster id and the node id like [`Self::check`], but accepts any instance id.
     ///
     /// # Errors
-    /// As for [`Self::check`].
+    /// See [`Self::check`].
     pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
         let Self { cluster, node, .. } = self;
         let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't name its sender"))?;
@@ -63,15 +63,16 @@ impl Admission {
                 sender.to
             )));
         }
-        // Only a cluster that has had a leader has an instance id.
+        // A sender with an instance id proves that the cluster exists: only a cluster that has had
+        // a leader has such an id.
         if sender.instance != 0 && self.instance.get() == 0 {
             self.participation.note_contact(sender.node);
         }
         Ok(sender)
     }
 
-    /// If `member` belongs to another cluster of this name, raises the alarm and returns its
-    /// message.
+    /// Checks whether `member` belongs to a different cluster with the same name. If so, raises the
+    /// alarm and returns its message.
     pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
         let (node, own) = (self.node, self.instance.get());
         #[cfg(madsim)]

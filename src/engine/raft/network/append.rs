@@ -111,8 +111,8 @@ impl<S: Stream + Unpin> Stream for UntilPurged<S> {
     }
 }
 
-/// Forwards messages until the sender of `given_up` is dropped, then ends and drops their source at
-/// once.
+/// Forwards `messages` until the sender of `given_up` is dropped. Then it ends, and drops
+/// `messages` at once.
 ///
 /// A transport may keep a call's request stream alive after the caller has stopped reading
 /// responses. While openraft waits for the next request, it holds a lock that the next stream to

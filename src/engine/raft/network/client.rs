@@ -43,8 +43,8 @@ use crate::{
     types::{Addresses, TypeConfig, Vote},
 };
 
-/// The first backoff after a stream that opened and then failed. The gate paces streams that fail
-/// to open.
+/// The first backoff after a stream that opened and then failed. The retry limiter paces streams
+/// that fail to open.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
@@ -53,17 +53,18 @@ const BACKOFF_MAX: Duration = Duration::from_millis(400);
 /// needs to sync and install the snapshot after the last piece.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 
-/// How long the alarm about a lost entry lasts: long enough for an alert to reach an operator.
+/// How long the alarm about a follower that lost entries lasts: long enough for an alert to reach
+/// an operator.
 const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
 
-/// Creates the links to other members.
+/// Creates openraft's clients for the other members.
 #[derive(Clone)]
 pub struct Network {
     /// The connections to the other members.
     pub pool: Pool,
     /// The source of the snapshots to send.
     pub snapshots: Snapshots,
-    /// Whether this member may ask for votes.
+    /// This member's participation, which decides whether it may ask for votes.
     pub participation: Participation,
     /// The timeout for each response on the replication stream.
     pub reply_timeout: Duration,
@@ -71,14 +72,14 @@ pub struct Network {
     pub alarms: Alarms,
 }
 
-/// The link to one member.
+/// openraft's client for one member.
 pub struct Link {
     network: Network,
     target: u64,
     address: String,
     lane: Lane,
-    /// The number of entries that the member has acknowledged on this link, which lasts one term at
-    /// most.
+    /// The number of entries that the member has acknowledged to this client. A client lasts for
+    /// one term at most.
     acknowledged: AtomicU64,
 }
 
@@ -138,7 +139,8 @@ impl Link {
         Some(self.network.pool.sender(self.target))
     }
 
-    /// Keeps a quarantined member from leading, if it couldn't hand leadership over.
+    /// Fails if this member is quarantined. This keeps it from replicating as leader if it couldn't
+    /// hand leadership over.
     async fn expect_not_quarantined(&self) -> Result<(), Status> {
         if self.network.participation.stage() != Stage::Quarantined {
             return Ok(());
@@ -168,10 +170,11 @@ impl Link {
         self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
     }
 
-    /// If the last attempt to reach the member failed, waits until the gate allows the next one.
+    /// If the last attempt to reach the member failed, waits until the retry limiter allows the
+    /// next one.
     ///
     /// # Errors
-    /// Another link made that attempt first.
+    /// Another client of that member made that attempt first.
     async fn wait_for_retry(&self) -> Result<(), RPCError<TypeConfig>> {
         let limiter = self.network.pool.limiter();
         let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
@@ -372,7 +375,8 @@ async fn send_snapshot(
         let (input, data) = read_chunk(input?).await?;
         Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, Some(input)))
     });
-    // A read error shortens the stream, so the receiver refuses it.
+    // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
+    // snapshot.
     let moved = Arc::new(Notify::new());
     let taken = moved.clone();
     let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
@@ -382,7 +386,8 @@ async fn send_snapshot(
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Abandons a transfer that makes no progress, since a lost message causes no error by itself.
+/// Awaits a transfer, and abandons it if `moved` reports no progress for too long. A lost message
+/// causes no error by itself.
 async fn while_progressing<T>(
     moved: &Notify,
     transfer: impl Future<Output = Result<T, Status>> + Send,
@@ -432,7 +437,8 @@ fn not_now() -> Status {
     Status::unavailable("the member was unreachable a moment ago; backing off")
 }
 
-/// Makes openraft pause after every failure: immediate retries would only burden a failing member.
+/// Converts a failure into the error after which openraft backs off. Immediate retries would only
+/// burden a failing member.
 fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
 }

@@ -26,12 +26,12 @@ const DELAY: Duration = Duration::from_millis(1);
 /// then apply while the next entries are being written to disk, instead of competing with the
 /// callers for CPU.
 const DELAY_AFTER_LARGE_BATCH: Duration = Duration::from_millis(5);
-/// Entries that arrive this soon after the delay could still have carried the notice: timers fire
-/// up to a millisecond late.
+/// Extra time after the delay within which entries still count as in time, because timers fire up
+/// to a millisecond late.
 const LATE: Duration = Duration::from_millis(1);
 
 /// Delays a request that carries only the commit index, so that the next entries carry it instead.
-/// Doesn't delay if no entries came in time after the last notice.
+/// If the last notice waited in vain for entries, the next one is sent at once.
 pub fn with_commit_notices<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static
@@ -50,9 +50,10 @@ struct CommitNotices<S> {
     /// The current delay, chosen from the last entries.
     notice_delay: Duration,
     timer: Option<std::pin::Pin<Box<tokio::time::Sleep>>>,
-    /// The time of the last notice, if no entries came within its delay.
+    /// When the last notice was sent alone, because no entries came within its delay.
     sent_alone_at: Option<Instant>,
-    /// The last entry with a write of an attached session, until a notice covers it.
+    /// The index of the last entry with a write of an attached session. Its client waits for the
+    /// commit notice, so that notice isn't delayed.
     awaited: Option<u64>,
 }
 
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_notice_rides_with_entries_or_is_sent_alone_after_a_delay() {
+    async fn a_notice_is_piggybacked_on_entries_or_sent_alone_after_a_delay() {
         let (openraft, requests) = openraft();
         let mut sent = with_commit_notices(requests);
         let send = |committed, entries: &[u64]| openraft.unbounded_send(request(committed, entries)).unwrap();
@@ -202,7 +203,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_notice_for_an_attached_write_leaves_at_once() {
+    async fn the_notice_for_an_attached_write_is_sent_at_once() {
         let (openraft, requests) = openraft();
         let mut sent = with_commit_notices(requests);
         let requests = vec![Request { connection: 7, ..Command::Compact { revision: 0 }.into() }];

@@ -4,10 +4,10 @@
 //! port is closed, the process is gone. The voters then stand for election at once, staggered by id
 //! so that votes don't split.
 //!
-//! They stand as in a leadership transfer. Otherwise the election would have to wait for the
-//! voters' leader leases, which protect a live leader from members that can't hear it. This is safe
-//! because no read relies on those leases. A leader that was alive after all sees the newer term
-//! and steps down.
+//! They start the election as if leadership had been transferred to them. Otherwise the election
+//! would have to wait for the voters' leader leases, which protect a live leader from members that
+//! can't hear it. This is safe because no read relies on those leases. A leader that was alive
+//! after all sees the newer term and steps down.
 
 use std::{
     sync::{
@@ -29,7 +29,8 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-/// How long a voter waits for each voter ahead of it. An election on a fast network takes less.
+/// How long a voter waits for each voter that stands before it. An election on a fast network takes
+/// less.
 const STAGGER: Duration = Duration::from_millis(50);
 
 /// The number of probes, and the pause between them. A dying process may close its connections a
@@ -45,7 +46,7 @@ pub struct DeadLeaderDetector {
     node: u64,
     eligibility: Eligibility,
     stopping: Stopping,
-    /// Set while a check runs. One at a time is enough.
+    /// Set while a check of the leader runs, so that only one runs at a time.
     checking: Arc<AtomicBool>,
 }
 

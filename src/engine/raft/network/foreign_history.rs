@@ -3,7 +3,7 @@
 //! A leader's log contradicts a follower's committed entries only after a disk was rolled back.
 //! openraft assumes that this can't happen: it would acknowledge entries without storing them, and
 //! could then elect the follower. So the follower refuses such entries. It still answers heartbeats
-//! and votes, until the [comparison](crate::comparison) decides who is right.
+//! and vote requests, until the [comparison](crate::comparison) decides which member has diverged.
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
@@ -20,7 +20,8 @@ pub fn check(request: &mut AppendEntriesRequest<TypeConfig>, committed: Option<L
     let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
         return Ok(());
     };
-    // Within one history, log ids and indexes have the same order.
+    // Within one history, ordering entries by log id and by index gives the same result. So a
+    // different order proves a contradiction.
     let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
     request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
     if request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).any(contradicts) {

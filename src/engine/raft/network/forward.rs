@@ -142,8 +142,7 @@ impl Forwarder<'_> {
         self.within(client.exchange(request)).await
     }
 
-    /// Asks for the member's stage and the number of its current start. `None` if it doesn't
-    /// answer.
+    /// Asks for the member's stage and the id of its current run. `None` if it doesn't answer.
     pub async fn stage_and_start(&self) -> Option<(Stage, u64)> {
         let answer = self.ask_status().await.ok()?;
         Some((Stage::of_message(&answer), answer.start))
@@ -157,8 +156,8 @@ impl Forwarder<'_> {
         answer.map_err(|error| ForwardError::Unreachable(error.reason()))
     }
 
-    /// Probes the address. If a server other than the intended member answers, returns the
-    /// evidence.
+    /// Probes the address. If a server other than the intended member answers, returns the reason
+    /// for that conclusion.
     pub async fn wrong_server(&self) -> Option<String> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client().ok()?;

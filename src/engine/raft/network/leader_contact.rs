@@ -24,7 +24,7 @@ pub enum Isolation {
     Removed,
 }
 
-/// The senders and times of the last entries or heartbeats. Clones share their state.
+/// Records when each leader's last entries or heartbeat arrived. Clones share their state.
 #[derive(Clone, Default)]
 pub struct LeaderContact {
     inner: Arc<Inner>,
@@ -39,7 +39,8 @@ struct Inner {
 #[derive(Default)]
 struct State {
     last: Option<(u64, Instant)>,
-    /// The last message of each leader that isn't silent. A deposed leader may still be sending.
+    /// When each recently heard leader last sent a message. There may be several, because a deposed
+    /// leader may still be sending.
     recent: BTreeMap<u64, Instant>,
     isolation: Option<Isolation>,
 }
@@ -73,7 +74,8 @@ impl LeaderContact {
         self.inner.state.lock().last.map(|(last, at)| (last, at.elapsed()))
     }
 
-    /// Waits until the record changes; register before reading it. Cancel safe.
+    /// Returns a future that resolves at the next change. Create it before reading the state, so
+    /// that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -83,8 +85,9 @@ impl LeaderContact {
         self.inner.state.lock().recent.contains_key(&leader)
     }
 
-    /// Given the leader that raft follows, returns it if requests can go there, or else the reason
-    /// why this member is cut off. During an election it returns neither.
+    /// Decides whether requests can go to `followed`, the leader according to raft. Returns that
+    /// leader if they can, or else the reason why this member is cut off. During an election it
+    /// returns neither.
     pub fn usable(&self, followed: Option<u64>) -> (Option<u64>, Option<Isolation>) {
         let state = self.inner.state.lock();
         match (followed.filter(|leader| state.recent.contains_key(leader)), state.isolation) {

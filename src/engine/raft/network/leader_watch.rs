@@ -34,8 +34,8 @@ use crate::{handle::Raft, quorum::has_majorities, runtime::Runtime};
 
 /// The pause between two checks while this member has a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(125);
-/// The bounds for one round of status requests. Within them, a round takes the longest election
-/// timeout.
+/// The shortest and longest duration of one round of status requests. Within these limits, a round
+/// lasts as long as the longest election timeout.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 const ROUND_MAX: Duration = Duration::from_secs(1);
 /// The number of consecutive rounds that must find the member cut off. A single round may coincide
@@ -56,7 +56,7 @@ pub struct LeaderWatch {
     pub heard: LeaderContact,
     /// The members that don't answer.
     pub peers: Peers,
-    /// The longest election timeout. A leader that is silent for this long counts as none.
+    /// The longest election timeout. A leader that is silent for this long counts as gone.
     pub silence: Duration,
 }
 
@@ -214,8 +214,9 @@ impl LeaderWatch {
 
 impl Configuration {
     fn classify(&self, answers: &[(u64, MemberStatus)]) -> Finding {
-        // A voter that lags may not know yet that this member was added. Earlier versions list no
-        // members.
+        // Believe a voter that omits this member only if it has committed this member's
+        // configuration: a lagging voter may not know yet that this member was added. Older
+        // versions list no members at all.
         let omits_this_member = |status: &MemberStatus| {
             status.leader != 0
                 && status.committed_index >= self.index

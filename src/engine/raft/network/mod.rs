@@ -3,9 +3,10 @@
 //! openraft reaches a member through [`client`]. [`append`] pipelines the log's stream, and
 //! [`commit_notice`] times the commit notices in it. [`forward`] sends the requests of the rest of
 //! the server. [`service`] answers all of them, once [`admission`] has checked the sender. [`pool`]
-//! holds the connections, [`retry_limiter`] paces connection attempts, [`trouble`] explains their failures,
-//! and [`listen`] opens the port. `link` carries frequent messages in our own frames.
-//! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader last spoke.
+//! holds the connections, [`retry_limiter`] paces connection attempts, [`trouble`] explains their
+//! failures, and [`listen`] opens the port. `link` implements links, our own lightweight framing.
+//! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader's message
+//! last arrived.
 
 /// Calls a member. The simulation may drop, delay or duplicate the message.
 macro_rules! ask {
@@ -46,8 +47,8 @@ pub mod service;
 pub mod trouble;
 
 /// Maximum size of a peer message, in bytes. The largest message is a batch of entries. It may
-/// exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, in which the proposer batches
-/// requests of up to 2.1 MiB each, plus protobuf overhead.
+/// exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, plus protobuf overhead. That
+/// entry is itself a batch of requests of up to 2.1 MiB each.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The size of a snapshot chunk. It is smaller in simulation, where snapshots are small.
 pub const SNAPSHOT_CHUNK_BYTES: usize = if cfg!(madsim) { 1 << 11 } else { 1 << 20 };

@@ -22,7 +22,8 @@ pub struct Peers {
 #[derive(Default)]
 struct Inner {
     founders: OnceLock<Vec<Member>>,
-    /// The first and the last failed call to each member since its last answer.
+    /// For each failing member, the times of the first and the last failed call since its last
+    /// answer.
     failing: Mutex<BTreeMap<u64, (Instant, Instant)>>,
 }
 

@@ -31,7 +31,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// The client for frequent calls.
 #[cfg(not(madsim))]
 pub use link::asks::CallClient;
-/// The client for frequent calls. The simulation has no links, because its messages cost nothing.
+/// The client for frequent calls. The simulation has no links, because gRPC's CPU cost doesn't
+/// matter there.
 #[cfg(madsim)]
 pub type CallClient = PeerClient<Channel>;
 
@@ -90,7 +91,7 @@ impl Pool {
         Self { inner: Arc::new(inner), instance: InstanceId::default() }
     }
 
-    /// Sends this instance id with every message.
+    /// Returns a pool that sends this instance id with every message.
     #[must_use]
     pub fn of_instance(self, instance: InstanceId) -> Self {
         Self { instance, ..self }

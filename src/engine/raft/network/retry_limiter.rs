@@ -1,11 +1,11 @@
 //! Limits the rate of attempts to contact an unreachable member.
 //!
 //! openraft backs off only before a request on an open stream. A stream to a closed port fails to
-//! open, and openraft retries at once. Heartbeats and read confirmations add more attempts. The
-//! gate limits them all together: after a failure it allows one attempt per pause, from any caller.
-//! The first success lifts the limit.
+//! open, and openraft retries at once. Heartbeats and read confirmations add more attempts. This
+//! limiter covers them all together: after a failure it allows one attempt per pause, from any
+//! caller. The first success lifts the limit.
 //!
-//! Votes and leadership transfers bypass the gate, because they are rare and urgent.
+//! Votes and leadership transfers bypass the limiter, because they are rare and urgent.
 
 use std::{
     collections::HashMap,
@@ -24,7 +24,7 @@ pub struct RetryLimiter {
 }
 
 impl RetryLimiter {
-    /// Creates a gate that keeps attempts `pause` apart.
+    /// Creates a limiter that keeps attempts `pause` apart.
     pub fn new(pause: Duration) -> Self {
         Self { pause, closed: Mutex::default() }
     }

@@ -37,7 +37,7 @@ pub struct PeerService {
     pub admission: Admission,
     /// Answers questions about the state's hash.
     pub comparison: Comparison,
-    /// Whether this member takes part in Raft. If not, it refuses all Raft messages.
+    /// This member's participation. Until it takes part, it refuses all Raft messages.
     pub participation: Participation,
     /// This member's Raft instance.
     pub raft: Raft,
@@ -193,7 +193,8 @@ impl pb::peer_server::Peer for PeerService {
         let (meta, file) = received.map_err(|error| Status::data_loss(format!("the snapshot is refused: {error}")))?;
         let snapshot = Snapshot { meta, snapshot: file };
         let answer = self.install(vote, snapshot).await?;
-        // The vote was synced before the snapshot was installed.
+        // Raft syncs the leader's vote before it installs the snapshot, so both are durable, and
+        // the member may take part.
         if readmitted && answer == vote {
             self.participation.take_part().await.map_err(|error| disk(&error))?;
             tracing::info!("the leader's snapshot is installed; this member takes part");
@@ -305,8 +306,8 @@ impl Drop for StreamEndGuard {
     }
 }
 
-/// Ends a stream at the first message that is refused, and keeps the reason for the final message
-/// on the stream of answers.
+/// Converts messages until one is refused, and then ends the stream. Keeps the reason, so that it
+/// can be sent as the final response.
 fn until_refused<T: Send + 'static>(
     messages: impl Stream<Item = Result<pb::AppendRequest, Status>> + Send + 'static,
     mut convert: impl FnMut(pb::AppendRequest) -> Result<T, Status> + Send + 'static,
@@ -350,8 +351,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
     ringfence_replica::blocking(work).await?
 }
 
-/// Refuses if the disk is full. The code differs from a broken connection's, so the caller retries
-/// at its usual pace.
+/// Fails unless the disk has space. The status code differs from a broken connection's, so the
+/// caller retries at its usual pace.
 fn expect_space(has_space: bool) -> Result<(), Status> {
     if has_space { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
 }

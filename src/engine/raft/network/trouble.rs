@@ -67,7 +67,8 @@ fn of_tls(status: &Status) -> Option<String> {
     match sources(status).find_map(|error| error.downcast_ref::<ConnectFailure>()) {
         Some(ConnectFailure::Untrusted(why) | ConnectFailure::Broken(why)) => Some(why.clone()),
         Some(ConnectFailure::Unreachable(error)) => Some(of_system(error)),
-        // A status that the member itself returned has no source.
+        // Search the source chain for the transport's own error. A status that the member itself
+        // returned has no source, so it never matches.
         None => sources(status).any(|error| error.to_string().contains(TLS_ALONE)).then(|| {
             format!("{TLS_ALONE}, and this node has none for members: set peer_tls_cert, peer_tls_key and peer_tls_ca, or name the right port")
         }),
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lasting_failures_and_their_end_are_logged() {
+    fn only_persistent_failures_and_their_end_are_logged() {
         let (troubles, began) = (Troubles::default(), Instant::now());
         let fails = |after, error: io::ErrorKind| troubles.failed("a:1", &status(error.into()), began + after);
         assert_eq!(fails(Duration::ZERO, io::ErrorKind::ConnectionRefused), None);

@@ -221,8 +221,8 @@ impl Node {
         others.map(|(id, has)| (*id, last.saturating_sub(has.as_ref().map_or(0, |has| has.index)))).collect()
     }
 
-    /// Awaits a call that needs a quorum. Returns `None` on timeout, or if this node learns that it
-    /// is cut off.
+    /// Awaits a call that needs a quorum. Returns `None` on timeout, or as soon as this node learns
+    /// that it has lost its quorum.
     async fn by_quorum<T>(&self, call: impl Future<Output = T> + Send) -> Option<T> {
         tokio::select! {
             biased;

@@ -48,8 +48,8 @@ use super::{
     upkeep::{self, Retention},
 };
 
-/// Longest pause between attempts to reach a member, and so the time to notice its return. The
-/// heartbeat interval applies if it is shorter.
+/// The longest pause between attempts to reach a member, which bounds how late its return is
+/// noticed. The heartbeat interval applies instead if it is shorter.
 const TRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A running member. Clones refer to the same member.
@@ -78,7 +78,7 @@ struct Inner {
     stopping: Stopping,
     serving: Mutex<Option<Serving>>,
     lock: Mutex<Option<File>>,
-    /// Held by the task that stops the node; true once it is stopped.
+    /// Whether the node has stopped. The task that stops it holds the lock meanwhile.
     stopped: tokio::sync::Mutex<bool>,
 }
 
@@ -161,13 +161,13 @@ impl Node {
         let checkpoints = machine.checkpoints();
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
         let raft = raft.map_err(raft_error)?;
-        // Until openraft answers, its metrics claim term 0 and an empty log.
+        // Wait for openraft's first answer. Until then, its metrics claim term 0 and an empty log.
         raft.with_raft_state(|_| ()).await.map_err(raft_error)?;
         let opened = Opened { disk, raft, network, checkpoints, listener, failure };
         Ok(Self::serve(settings, opened, replica, forwards))
     }
 
-    /// Serves the peer port, and starts the tasks beside Raft.
+    /// Serves the peer port, and starts the background tasks.
     fn serve(settings: NodeSettings, opened: Opened, replica: Arc<Replica>, forwards: Arc<dyn Forwards>) -> Self {
         let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
         let Network { pool, participation, reply_timeout: patience, alarms, .. } = network.clone();
@@ -281,7 +281,7 @@ impl Node {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        // Review first, so that a membership change shows in the very next status.
+        // Update the alarm first, so that a membership change shows in the very next status.
         self.inner.founding_check.review();
         self.inner.founding_check.alarms.list()
     }
@@ -367,7 +367,7 @@ impl Node {
 
 async fn open_disk(settings: NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
     let opened = blocking(move || disk::open(&settings, failure)).await;
-    // Return the memory that the database used to read whole segments.
+    // Give the memory back to the operating system that the database used to read whole segments.
     #[cfg(not(madsim))]
     ringfence_allocator::give_back();
     opened.map_err(raft_error)?
@@ -380,15 +380,16 @@ fn raft_error(error: impl ToString) -> StartError {
 /// Fails the node when openraft fails: storage errors arrive through openraft as well as through
 /// the log.
 fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: FreeSpace) {
-    // `metrics` changes with each entry, `server_metrics` only with members and leaders. Both end when
-    // openraft does.
+    // Wait on `server_metrics`, which changes only with the membership or the leader; `metrics`
+    // changes with every entry. Both channels close when openraft stops.
     let (metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     Runtime::spawn(async move {
         while server_metrics.changed().await.is_ok() {}
         let ended = metrics.borrow_watched().running_state.clone();
         match ended {
             Ok(()) | Err(Fatal::<TypeConfig>::Stopped) => {}
-            // openraft keeps an I/O error's message but not its kind.
+            // openraft keeps an I/O error's message but not its kind, so check the free space to
+            // recognize a full disk.
             Err(Fatal::StorageError(error)) if free_space.is_used_up().await => {
                 failure.set_full(format!("raft has stopped: {error}"));
             }

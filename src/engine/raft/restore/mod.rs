@@ -1,22 +1,26 @@
 //! Restores a backup, or a stopped member's data, into the data directory of a new cluster's first
 //! member.
 //!
-//! The directory looks as if its member had founded a cluster alone and its log had been purged up
-//! to a snapshot: a snapshot of the restored state at the first index, with this member as the only
-//! voter; the log, empty behind it; the vote with which it led then. So the member needs no special
-//! code to start. The other listed members are learners in that snapshot. They start empty, find
-//! that the cluster exists, and the leader readmits and promotes them.
+//! The result looks as if that member had founded a cluster alone, and then purged its log up to a
+//! snapshot. So the member needs no special code to start. The directory holds:
 //!
-//! Only one member is restored, and the others get the state from it. Restored one by one they
-//! would be the same only if everybody used the same file, the same jump and the same list of
-//! members; a mistake would give members of one cluster different states. The price is a time in
-//! which the cluster stands on one disk, while the backup is still there.
+//! - a snapshot of the restored state at the first index, with this member as the only voter,
+//! - an empty log that follows the snapshot, and
+//! - the vote with which the member would have led.
 //!
-//! The cluster gets another name than the backup's, since its id is made of the name. So members of
-//! the old cluster that still run are refused by the new ones, and clients, which hold on to the id
-//! that they saw first, don't mix them up.
+//! The other listed members are learners in that snapshot. They start empty and find that the
+//! cluster exists. The leader then readmits and promotes them.
 //!
-//! The restore first writes a marker that keeps servers from starting, and removes it last. So
+//! Only one member is restored, and the others get the state from it. Restoring each member
+//! separately would need the same file, revision jump and member list everywhere, and one mistake
+//! would give them different states. The price is that the cluster depends on one disk for a while,
+//! during which the backup still exists.
+//!
+//! The new cluster must have a different name than the backup's, because the cluster id derives
+//! from the name. The new members then refuse any old members that still run. Clients remember the
+//! first id that they see, so they don't confuse the two clusters either.
+//!
+//! The restore first writes a marker file that keeps servers from starting, and removes it last. So
 //! after a power cut at any point, no server mistakes the directory for a new member's.
 
 use std::{
@@ -57,24 +61,26 @@ mod survivor;
 pub use error::RestoreError;
 use error::unreadable;
 
-/// The least distance from the backup's revision, unless the operator names one: 14 hours of 20 000
-/// changes a second.
+/// The minimum jump beyond the backup's revision, unless the operator chooses one. It covers 14
+/// hours at 20 000 changes a second.
 const REVISION_JUMP: u64 = 1_000_000_000;
-/// Term and index of what the new cluster begins with: those of the first entry after founding.
+/// The term and the index of the new cluster's snapshot. They equal those of the first entry after
+/// a normal founding.
 const FIRST: u64 = 1;
 
-/// The cluster that is founded.
+/// Describes the new cluster that a restore founds.
 #[derive(Clone, Debug)]
 pub struct Founding {
-    /// Its id.
+    /// The new cluster's id.
     pub cluster: u64,
-    /// Its name.
+    /// The new cluster's name.
     pub cluster_name: String,
-    /// Its first member.
+    /// The first member, whose data directory is restored.
     pub founder: Member,
-    /// The other members, which start empty and become voters by themselves.
+    /// The other members, which start empty and are promoted to voters automatically.
     pub others: Vec<Member>,
-    /// How far the revision jumps ahead of the backup's. Without it, the clock decides.
+    /// How far the revision jumps ahead of the backup's. If `None`, the jump is computed from the
+    /// wall clock.
     pub revision_jump: Option<u64>,
 }
 
@@ -85,17 +91,19 @@ pub struct Restored {
     pub backup: BackupHeader,
     /// The revision that the new cluster begins with.
     pub revision: u64,
-    /// Its keys, claims included.
+    /// The number of restored keys, including claims.
     pub keys: u64,
-    /// Its sessions.
+    /// The number of restored sessions.
     pub sessions: u64,
     /// Users who had a password in etcd, and need a new one here.
     pub without_password: Vec<String>,
 }
 
-/// Makes the data directory of the founder. Blocks. The backup may be a pipe; `-` is standard
-/// input. It is one of ours, or a snapshot that etcd's tools saved of this system or of an etcd.
-/// `file` may also be a stopped member's data directory, or one of its snapshot files.
+/// Creates the first member's data directory from `file`. This call blocks.
+///
+/// `file` is a Ringfence backup, or a snapshot that etcd's tools saved from Ringfence or from etcd.
+/// It may be a pipe, and `-` means standard input. It may also be a stopped member's data
+/// directory, or one of its snapshot files.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -145,40 +153,41 @@ fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Resu
     let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
     let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
     let mut state = found.state.restored_from_backup(jump)?;
-    // A backup names the oldest level that holds it. The leader would raise that, and draw the
-    // instance id, only once all members have answered.
+    // Raise the feature level now. A backup has the oldest level that can hold its data, and the
+    // leader would raise that, and generate the instance id, only once all members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
     Ok(Found { state, ..found })
 }
 
-/// Returns a jump that leads to at least the microseconds since 1970. No cluster makes a million
-/// changes a second, so a later restore begins above all tokens of an earlier one. Such revisions
-/// stay below 2^53, and so exact in JavaScript, until the year 2255.
+/// Returns a jump that raises the revision to at least the current time in microseconds since 1970.
+/// No cluster makes a million changes a second, so a later restore begins above all tokens of an
+/// earlier one. Such revisions stay below 2^53, and so exact in JavaScript, until the year 2255.
 ///
 /// The backup of a newly restored cluster is less than [`REVISION_JUMP`] behind the clock. Its age
 /// is added, so that the result still grows with the clock.
 fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
-    // An etcd's snapshot doesn't say when it was taken.
+    // A snapshot from etcd doesn't say when it was taken, so assume that it is new.
     let taken_us = if backup.taken_wall_ms == 0 { now_us } else { backup.taken_wall_ms.saturating_mul(1000) };
     now_us.saturating_sub(backup.revision).max(REVISION_JUMP + now_us.saturating_sub(taken_us))
 }
 
-/// Reads a file of any kind.
+/// Reads a backup or snapshot file, and detects its format from the first bytes.
 fn find(input: File, directory: &Path) -> io::Result<Found> {
     let is_file = input.metadata()?.is_file();
     let mut input = BufReader::new(input);
     if input.fill_buf()?.starts_with(format::MAGIC) {
         return survivor::read_snapshot(input);
     }
-    // A database begins with the number of its first page.
+    // etcd's database begins with its first page's number, which is 0. Anything else is read as one
+    // of our backups.
     if input.fill_buf()?.first() != Some(&0) {
         let (header, state) = backup::read(input)?;
         return Ok(Found { header, state, without_password: Vec::new() });
     }
     let mut database = match is_file {
         true => input.into_inner(),
-        // Its pages aren't read in their order. The copy has no name, and is gone with this
-        // process.
+        // etcd's database needs random access, so copy a pipe into a temporary file. The file has
+        // no name, and disappears with this process.
         false => {
             let mut copy = tempfile::tempfile_in(directory)?;
             io::copy(&mut input, &mut copy)?;
@@ -189,12 +198,12 @@ fn find(input: File, directory: &Path) -> io::Result<Found> {
     backup_etcd::read(database)
 }
 
-/// A directory whose restore marker is durable.
+/// A data directory in which a restore has begun: its marker file is durable.
 struct Begun<'a> {
     directory: &'a Path,
-    /// Directories that weren't there, the innermost first.
+    /// The directories that this restore created, innermost first.
     made: Vec<PathBuf>,
-    /// There was no marker of an earlier restore.
+    /// This restore created the marker; it wasn't left by an earlier restore.
     marked: bool,
     _lock: File,
 }
@@ -214,7 +223,7 @@ impl<'a> Begun<'a> {
             .and_then(|()| sync(directory))
             .and_then(|()| directory::sync_names(directory));
         let locked = synced.map_err(at).and_then(|()| disk::lock(directory));
-        // A server may have started meanwhile.
+        // Check the contents again under the lock, because a server may have started meanwhile.
         let locked =
             locked.map_err(RestoreError::from).and_then(|lock| refuse_contents(directory, marked).map(|()| lock));
         match locked {
@@ -251,8 +260,8 @@ fn take_back(directory: &Path, made: &[PathBuf], marked: bool) {
     made.iter().all(|made| fs::remove_dir(made).is_ok());
 }
 
-/// Refuses a directory with contents. Ignores an unheld lock, and an earlier restore that ended
-/// before it wrote anything.
+/// Refuses a directory that isn't empty. Ignores a lock file, and the marker of an earlier restore
+/// that ended before it wrote anything.
 fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
     let (own, other) = directory::contents(path).map_err(|error| StartError::Io { path: path.to_owned(), error })?;
     let written = own.iter().find(|name| ![directory::RESTORING, directory::LOCK].contains(name));
@@ -313,7 +322,8 @@ mod tests {
     #[test]
     fn a_later_restore_of_any_backup_begins_higher() {
         const NOW_US: u64 = 1_800_000_000_000_000;
-        // Of a cluster that was founded, of an etcd, and of a cluster restored a second before.
+        // The backups come from a normally founded cluster, from etcd, and from a cluster that was
+        // restored a second earlier.
         for (revision, taken_us) in [(7, NOW_US - 5_000_000), (7, 0), (NOW_US - 6_000_000, NOW_US - 5_000_000)] {
             let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
             let first = |now_us| revision + jump_by_clock(&backup, now_us);

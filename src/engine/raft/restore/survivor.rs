@@ -53,7 +53,8 @@ pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
 
 /// Applies the entries that follow the snapshot's last one, `covered`.
 fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
-    // A crash while a leader's snapshot was installed may leave entries that it supersedes.
+    // A crash during the installation of a leader's snapshot may leave old entries that the
+    // snapshot supersedes. Those must not be applied.
     let mut is_superseded = false;
     Scan::visiting(log, |entry| match (covered, entry.payload) {
         (Some(last), _) if entry.log_id.index <= last.index => {
@@ -65,7 +66,8 @@ fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> 
     .map(drop)
 }
 
-/// Describes a state as a backup would. `file` was written last, and so tells the state's age.
+/// Builds a backup header for this state. `file` is the most recently written file, so its
+/// modification time gives the state's age.
 fn found(cluster: u64, node: u64, file: &Metadata, state: State) -> io::Result<Found> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     if stats.level > LEVEL_NEWEST {

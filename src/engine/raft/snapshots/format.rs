@@ -1,8 +1,8 @@
 //! The layout of a snapshot file.
 //!
-//! The file consists of [frames](ringfence_proto::frames). The first one holds a header, each
-//! further one some [`records`]. Readers refuse a file that was truncated, modified or spliced from
-//! two files.
+//! The file consists of [frames](ringfence_proto::frames). The first frame holds a header, and each
+//! later frame holds some [`records`]. Readers refuse a file that was truncated, modified or
+//! spliced from two files.
 
 use std::io::{self, Read, Write};
 

@@ -1,9 +1,9 @@
 //! Writes, verifies and prunes snapshot files while the state keeps running.
 //!
 //! A file is written under a temporary name, synced, renamed, and the directory synced; only then
-//! does it exist. The newest two stay: if the newest turns out to be damaged, the one before it and
-//! the log after it still give the same state, since the log is kept back to there
-//! ([`super::log_store::LogStore::keep_above`]).
+//! does it count as a snapshot. The newest two are kept. If the newest turns out to be damaged, the
+//! older one and the log after it still give the same state, because the log is never purged beyond
+//! the older one ([`super::log_store::LogStore::keep_above`]).
 //!
 //! A file is verified at a start and before it is sent. A damaged one is never used or deleted: the
 //! next snapshot renames it, as evidence of a failing disk.
@@ -61,7 +61,8 @@ pub struct Snapshots {
     inner: Arc<Inner>,
 }
 
-/// The newest file. It has no `home`, which would be a reference cycle.
+/// The newest snapshot file. Unlike a `SnapshotFile`, it doesn't refer to its directory, which
+/// would be a reference cycle.
 struct Current {
     meta: SnapshotMeta,
     name: String,
@@ -80,7 +81,7 @@ struct Inner {
     cluster: u64,
     /// The newest snapshot.
     current: Mutex<Option<Current>>,
-    /// Names of damaged files, until the next snapshot sets them aside.
+    /// The names of damaged files, which the next snapshot renames.
     refused: Mutex<Vec<String>>,
     /// Requests the snapshot that replaces a damaged one.
     growth: OnceLock<Arc<Growth>>,
@@ -89,8 +90,8 @@ struct Inner {
 }
 
 impl Snapshots {
-    /// Opens the directory and reads the newest whole snapshot, whose file then carries the state.
-    /// Also returns the flaws of newer files, by name. Changes nothing.
+    /// Opens the directory and reads the newest whole snapshot, and caches its decoded state. Also
+    /// returns a flaw for each newer file that is damaged. Changes nothing.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -224,7 +225,7 @@ impl Snapshots {
         format::read(&mut *input, self.inner.cluster)
     }
 
-    /// Verifies a file and opens it for sending. Returns its bytes and their number.
+    /// Verifies a file and opens it for sending. Returns a reader and the file's length.
     ///
     /// # Errors
     /// If it is gone or damaged. If it is the newest, a replacement is then requested.
@@ -382,7 +383,7 @@ fn name(last: Option<&LogId>) -> String {
     format!("{index:020}-{term:020}{SUFFIX}")
 }
 
-/// Index of the last entry that a file of this name covers.
+/// Parses a snapshot's file name, and returns the index of the last entry that it covers.
 fn covered(name: &str) -> Option<u64> {
     name.split_once('-')?.0.parse().ok()
 }

@@ -89,7 +89,7 @@ fn contents(files: &dyn Files, name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn the_newest_two_stay_and_the_one_before_replaces_a_damaged_one() {
+fn two_snapshots_are_kept_and_the_older_replaces_a_damaged_one() {
     for (files, _directory) in both() {
         let (snapshots, refused) = Snapshots::open(files.clone(), CLUSTER).unwrap();
         assert!(refused.is_empty() && snapshots.current().is_none());

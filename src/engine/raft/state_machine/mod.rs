@@ -68,8 +68,8 @@ impl StateMachine {
         self.checkpoints.clone()
     }
 
-    /// Stores the state's instance id, so that this member refuses other instances from its next
-    /// start on, too.
+    /// Stores the state's instance id on disk, so that this member also refuses other instances
+    /// right after a restart.
     async fn store_instance(&self, instance: u64) -> io::Result<()> {
         match self.identity.instance().get() {
             stored if stored == instance || instance == 0 => Ok(()),
@@ -81,8 +81,9 @@ impl StateMachine {
         }
     }
 
-    /// Checks that this node supports the cluster's feature level, or its state would diverge. Then
-    /// marks the data directory, so that older versions refuse it rather than report damage.
+    /// Checks that this node supports the cluster's feature level, because otherwise its state
+    /// would diverge. Then raises the data directory's format, so that older versions refuse it as
+    /// too new rather than report damage.
     async fn enter_level(&self, level: u32) -> io::Result<()> {
         let (own, format) = (self.level, file_format(level));
         if level > own {
@@ -159,8 +160,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    /// Postpones a snapshot that might not fit on disk: a failed snapshot stops the node. A state
-    /// takes less space in a file than in memory.
+    /// Postpones a snapshot that might not fit on disk: a failed snapshot stops the node. The
+    /// state's size in memory serves as an upper bound for the file's size.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         self.growth.snapshot_tried();
         let bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);

@@ -48,7 +48,7 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_forwards_and_refuses() {
+async fn a_follower_forwards_requests_and_refuses_to_propose() {
     let plan = Plan::new(3, Disks::memory(3));
     let nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;

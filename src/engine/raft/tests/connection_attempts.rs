@@ -1,4 +1,4 @@
-//! When, and how often, a member tries to reach another.
+//! Tests when, and how often, a member tries to reach another.
 
 use std::{
     net::{SocketAddr, TcpListener, TcpStream},
@@ -41,8 +41,8 @@ impl Port {
         Self { address, taken }
     }
 
-    /// Returns the number of connections so far. It first makes one more, uncounted, to be sure
-    /// that all earlier ones were accepted.
+    /// Returns the number of connections so far. It first opens one more connection, which isn't
+    /// counted, to be sure that all earlier ones were accepted.
     async fn connections(&self) -> usize {
         let before = self.taken.load(Ordering::SeqCst);
         let mut last = TcpStream::connect(self.address).unwrap();

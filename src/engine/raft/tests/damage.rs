@@ -1,5 +1,6 @@
-//! A directory that lost any part of its files is refused, counts as empty, or still has all that
-//! its member acknowledged. The server and `check` agree on which.
+//! Tests data directories that lost some of their files. Each must be refused, count as empty, or
+//! still hold everything that its member acknowledged. The server and `check` must reach the same
+//! verdict.
 
 use std::{
     collections::BTreeMap,
@@ -82,7 +83,7 @@ impl Image {
     }
 }
 
-/// What a member finds at its start.
+/// The outcome of starting a member on a directory.
 #[derive(Debug, PartialEq)]
 enum Start {
     Refused,
@@ -130,7 +131,8 @@ async fn members(snapshot_bytes: u64, snapshot_entries: u64) -> (Image, Image) {
     (Image::of(&plan.disks.directory(1)), Image::of(&plan.disks.directory(2)))
 }
 
-/// A directory in memory if possible: no power is cut here, and syncs would take most of the time.
+/// Creates a temporary directory, in memory if possible. These tests cut no power, and real syncs
+/// would take most of their time.
 fn scratch() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
@@ -151,7 +153,8 @@ async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
             let report = check::check(directory.path(), copies.path()).unwrap();
             let found = start(directory.path()).await;
             let case = format!("{harm:?} {parts:?}: {found:?}, {report:?}");
-            // A check doesn't know which member the directory is meant for.
+            // Skip this comparison for another member's directory: the offline check doesn't know
+            // which member to expect.
             if found != Start::OfAnotherNode {
                 let verdict = (found == Start::Refused, found == Start::Waits);
                 assert_eq!((report.refused, report.unused), verdict, "{case}");
@@ -160,7 +163,8 @@ async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
                 Start::Votes { .. } => assert_eq!(found, intact, "{case}"),
                 Start::Waits => assert!(harm == Harm::Delete && parts.contains(&"log/db"), "{case}"),
                 Start::OfAnotherNode => assert_eq!(report.node, 2, "{case}"),
-                // sled recovers its own files when it opens them.
+                // A refused start must not change any files, except for sled's own, which sled
+                // repairs when it opens them.
                 Start::Refused => {
                     let kept = scratch();
                     image.write(kept.path());
@@ -177,12 +181,12 @@ async fn try_every_subset(snapshot_bytes: u64, snapshot_entries: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_files_are_harmed_while_the_log_is_complete() {
+async fn every_combination_of_damaged_files_with_a_complete_log() {
     try_every_subset(64 << 20, 1000).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_files_are_harmed_while_the_log_is_purged() {
+async fn every_combination_of_damaged_files_with_a_purged_log() {
     try_every_subset(1 << 20, 10).await;
 }
 
@@ -214,8 +218,8 @@ async fn a_simulated_disk_gets_the_same_verdict() {
     running.stop().await;
 }
 
-/// Otherwise a restart wouldn't know that the last write was committed, and a rolled-back majority
-/// could replace it without an alarm.
+/// Without the stored commit index, a restarted member wouldn't know that the last write was
+/// committed, and a rolled-back majority could replace it without an alarm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_member_stores_that_its_last_entry_is_committed() {
     let plan = Plan::new(3, Disks::memory(3));

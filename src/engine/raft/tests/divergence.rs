@@ -7,7 +7,7 @@ use ringfence_core::Entry;
 
 use super::harness::*;
 
-/// Changes a node's state behind the log's back, as a bug in `apply` would.
+/// Changes a node's state without a log entry, as a bug in `apply` would.
 fn corrupt(running: &Running, value: &'static str) {
     let (index, mut state) = running.replica.state();
     state.apply(&Entry { requests: vec![put("bug", value)], ..Entry::default() });
@@ -53,7 +53,8 @@ async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
     let index = propose(&nodes, vec![put("without it", "1")]).await;
     assert!(odd.node.read_index().await.is_err());
 
-    // The restart rebuilds a correct state, so only the stored mark can keep the quarantine.
+    // The restart rebuilds a correct state, so the member stays quarantined only because that was
+    // stored on disk.
     odd.stop().await;
     let odd = plan.start(id).await;
     assert_eq!((alarms(&odd), odd.node.is_apart()), (vec![AlarmKind::Quarantined], true));
@@ -104,7 +105,8 @@ async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() 
     let nodes = vec![roll_back(&plan, rolled_back, &copy).await, plan.start(late_id).await];
     same_everywhere(&nodes, propose(&nodes, vec![put("instead", "1")]).await).await;
 
-    // Beside the leader alone, the keeper must acknowledge nothing that it doesn't store.
+    // Run only the leader and `keeper`, which still has the lost write. A new write must not
+    // commit, because `keeper` must not acknowledge entries that it doesn't store.
     let mut nodes = nodes;
     let away = nodes.remove(1 - leader(&nodes).await);
     let away_id = away.node.status().id;

@@ -16,7 +16,7 @@ fn plan(nodes: usize) -> Plan {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_room_gives_up_leading_and_comes_back_as_a_follower() {
+async fn a_leader_with_a_full_disk_gives_up_leading_and_returns_as_a_follower() {
     let plan = plan(3);
     let nodes = plan.start_cluster().await;
     let before = propose(&nodes, vec![put("a", "1")]).await;
@@ -48,7 +48,7 @@ async fn a_leader_without_room_gives_up_leading_and_comes_back_as_a_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_room_anywhere_nobody_leads_until_there_is_room_again() {
+async fn nobody_leads_while_all_disks_are_full() {
     let plan = plan(3);
     let nodes = plan.start_cluster().await;
     let index = propose(&nodes, vec![put("a", "1")]).await;
@@ -69,7 +69,7 @@ async fn without_room_anywhere_nobody_leads_until_there_is_room_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_voter_waits_for_room() {
+async fn the_only_voter_waits_for_free_space() {
     let plan = plan(1);
     let nodes = plan.start_cluster().await;
     propose(&nodes, vec![put("a", "1")]).await;
@@ -77,7 +77,8 @@ async fn the_only_voter_waits_for_room() {
     assert!(seen.is_me);
 
     plan.disks.disk(1).set_room(0);
-    // A waiter for another leader wakes up, although nothing changed in raft.
+    // A caller that waits for a leadership change wakes up, although raft's own state hasn't
+    // changed.
     let now = nodes[0].node.leadership_changed(&seen).await;
     assert_eq!((now.leader, now.is_me), (None, false));
     let refused = nodes[0].node.propose(ringfence_core::Entry::default()).await;
@@ -90,7 +91,7 @@ async fn the_only_voter_waits_for_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_might_not_fit_is_put_off() {
+async fn a_snapshot_that_might_not_fit_is_postponed() {
     let mut plan = plan(1);
     plan.snapshot_entries = 10;
     // Leave enough space to continue, but nothing above the reserve for a snapshot.
@@ -111,7 +112,7 @@ async fn a_snapshot_that_might_not_fit_is_put_off() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_that_was_put_off_is_due_again_after_as_many_bytes() {
+async fn a_postponed_snapshot_is_due_again_after_as_many_bytes() {
     let mut plan = plan(1);
     plan.snapshot_bytes = 1000;
     plan.disks.disk(1).set_room(RESERVE);

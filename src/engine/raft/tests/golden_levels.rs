@@ -1,5 +1,5 @@
-//! The additions of each feature level to stored files and peer messages, as the first version with
-//! that level wrote them: see [`super::golden`].
+//! Golden-file tests for what each feature level added to stored files and peer messages. The first
+//! version with that level wrote the files; see [`super::golden`].
 
 use bytes::Bytes;
 use prost::Message;

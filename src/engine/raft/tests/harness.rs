@@ -31,7 +31,8 @@ use crate::{
 };
 
 pub const CLUSTER: u64 = 0xc1;
-/// Far longer than any step takes. A test that waits this long has failed.
+/// The timeout of each wait, far longer than any step takes. A test that waits this long has
+/// failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Stands in for the rest of the server: passes forwarded requests to the node.
@@ -84,7 +85,7 @@ pub struct Running {
 impl Running {
     pub async fn stop(self) {
         self.node.stop().await;
-        // Break the reference cycle between the node and `service`.
+        // Break the reference cycle between the node and the fake service.
         self.service.node.lock().take();
     }
 }
@@ -126,7 +127,8 @@ impl Disks {
     }
 }
 
-/// The nodes' ports: below the ephemeral range, and apart from those of clusters of real processes.
+/// The nodes' ports. They lie below the ephemeral range, and don't overlap with those of test
+/// clusters of real processes.
 const PORTS: Numbers<u16> = 10_000..20_000;
 
 /// Returns an address that is unique in this process. An ephemeral port could be reassigned while
@@ -307,7 +309,8 @@ pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
     tokio::time::timeout(PATIENCE, asking).await.expect("it never takes a change")
 }
 
-/// Builds the network of a member 1 with an empty disk, for tests that impersonate that member.
+/// Builds the network layer of member 1, with an empty disk, for tests that impersonate that
+/// member.
 pub async fn network(pause: Duration) -> Network {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let settings = NodeSettings::new(CLUSTER, 1, address, DataPlace::Memory(MemoryDisk::new()));

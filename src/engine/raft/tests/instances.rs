@@ -1,4 +1,4 @@
-//! Two clusters of one name, and the configurations that lead to them.
+//! Tests two clusters that have the same name, and the misconfigurations that create them.
 
 use std::fs;
 

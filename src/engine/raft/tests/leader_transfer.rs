@@ -87,7 +87,7 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_stops_hands_over_to_one_that_can_lead() {
+async fn a_stopping_leader_hands_over_to_a_voter_that_can_lead() {
     let mut plan = Plan::new(3, Disks::memory(3));
     // The test ends before an election timeout, so any new leader got its role by transfer.
     plan.election_timeout_ms = 1000;

@@ -5,7 +5,7 @@ use ringfence_core::{
     tree::{Acl, AclEntry, Action, Identity, Imported, Lifetime, Tree, TreeOp},
 };
 
-/// A session in the sample state of level 2.
+/// A session that exists in the sample state of level 2.
 const SESSION: SessionId = SessionId(5);
 
 fn ids() -> Vec<Identity> {
@@ -34,7 +34,8 @@ fn ends() -> Command {
     Command::Txn(Txn { compare: compare.to_vec(), then, otherwise: Vec::new() })
 }
 
-/// The first request raises the level. All are numbered, so that the state keeps their hashes.
+/// Returns the sample requests, the first of which raises the level. All have request numbers, so
+/// that the state keeps their hashes.
 pub fn requests() -> Vec<Request> {
     let acl = Acl::from(ids().into_iter().map(|identity| AclEntry { permissions: 1, identity }).collect::<Vec<_>>());
     let create = |lifetime, sequential| Action::Create { data: None, acl: Acl::default(), lifetime, sequential };

@@ -5,7 +5,7 @@ use ringfence_core::{
     tree::{Acl, Action, Identity, Lifetime, Tree, TreeOp},
 };
 
-/// The first request raises the level.
+/// Returns the sample requests, the first of which raises the level.
 pub fn requests() -> Vec<Request> {
     let create = |path: String, lifetime| {
         let action = Action::Create { data: None, acl: Acl::default(), lifetime, sequential: false };
@@ -15,7 +15,8 @@ pub fn requests() -> Vec<Request> {
     let commands = [
         Command::SetInstance { instance: 0x0102_0304_0506_0708 },
         tree(Vec::new(), create("/container".to_owned(), Lifetime::ContainerMs(16))),
-        // Only the superuser may create below `/p`, and level 3 has no path of this length.
+        // Use two additions of level 4: the superuser, who alone may create below `/p`, and a path
+        // that is too long for level 3.
         tree(vec![Identity::Superuser], create(format!("/p/{}", "long".repeat(1100)), Lifetime::Persistent)),
     ];
     commands.map(Request::from).into()

@@ -1,4 +1,4 @@
-//! Tests of raft with everything under it: real sockets on the loopback, real sled in temporary
+//! Tests Raft together with everything below it: real loopback sockets, and real sled in temporary
 //! directories.
 
 mod cluster;

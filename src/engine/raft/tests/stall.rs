@@ -82,7 +82,7 @@ async fn a_follower_whose_disk_stalls_is_not_given_the_leadership() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn where_all_disks_stall_all_goes_on_once_they_do() {
+async fn writes_resume_after_all_disks_stall_and_recover() {
     let plan = plan(3);
     let nodes = plan.start_cluster().await;
     let index = propose(&nodes, vec![put("a", "1")]).await;
@@ -94,7 +94,7 @@ async fn where_all_disks_stall_all_goes_on_once_they_do() {
     (1..=3).for_each(|id| plan.disks.disk(id).hold_syncs(false));
     let index = propose(&nodes, vec![put("c", "3")]).await;
     same_everywhere(&nodes, index).await;
-    // The call has ended, with any result.
+    // The proposal must end; its result doesn't matter.
     drop(tokio::time::timeout(PATIENCE, proposing).await.expect("the proposal never ends"));
     stop_all(nodes).await;
 }

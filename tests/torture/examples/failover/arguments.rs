@@ -67,7 +67,7 @@ impl Arguments {
         Ok(read)
     }
 
-    /// The settings' name in the JSON output.
+    /// The name of this scenario in the JSON output.
     pub fn settings(&self) -> &'static str {
         match (self.how, self.tight) {
             (How::Killed, false) => "default",

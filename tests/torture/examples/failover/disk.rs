@@ -22,7 +22,7 @@ use anyhow::Result;
 /// The pause between two syncs, so that they don't delay the servers.
 const REST: Duration = Duration::from_millis(2);
 const PAGE: [u8; 4096] = [0x5a; 4096];
-/// Shorter syncs are normal, and aren't recorded.
+/// The shortest sync that is recorded. Shorter ones are normal.
 const NOTED: Duration = Duration::from_millis(5);
 
 /// Measures until it is dropped.

@@ -139,12 +139,13 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     Ok(())
 }
 
-/// Followers give up a silent leader after 100 to 200 ms.
+/// Shortens Raft's timeouts, so that followers start an election after 100 to 200 ms of silence.
 fn tightened(builder: Builder) -> Builder {
     builder.setting("heartbeat_ms", 20).setting("election_timeout_ms_min", 100).setting("election_timeout_ms_max", 200)
 }
 
-/// Prints one failover. For the pause in writes, it adds the start and the disk's share.
+/// Prints one failover. For the pause in writes, it also prints when it began, and how much of it
+/// was spent in slow disk syncs.
 fn print(number: usize, leader: u64, pauses: [Pause; 3], disk: Duration, arguments: &Arguments) {
     let ([write, grant, event], after, disk) = (pauses.map(|pause| ms(pause.took)), ms(pauses[0].after), ms(disk));
     if arguments.json {

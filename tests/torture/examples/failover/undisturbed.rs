@@ -9,7 +9,7 @@ use crate::{arguments::Arguments, clients::Clients};
 
 /// The number of clients that write, and also of clients that take locks. None of them pauses.
 const CLIENTS: usize = 64;
-/// The interval at which their successes are counted and cleared.
+/// The interval at which the clients' successes are counted and cleared.
 const PERIOD: Duration = Duration::from_secs(1);
 
 /// Runs the load, and prints the number of elections, which is the growth of the term.

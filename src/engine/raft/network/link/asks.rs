@@ -55,7 +55,7 @@ type Dialled = Result<Option<mpsc::Sender<Open>>, Status>;
 type Dialling = Shared<BoxFuture<'static, Dialled>>;
 
 impl CallLink {
-    /// Creates a line to this port.
+    /// Creates a link to this port, without connecting yet.
     pub fn new(port: Port) -> Self {
         Self { inner: Arc::new(Inner { port, tried: Mutex::default() }) }
     }

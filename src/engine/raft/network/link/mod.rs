@@ -1,8 +1,8 @@
-//! Links between members; see [`ringfence_link`].
+//! Links are a lightweight framed transport between members; see [`ringfence_link`].
 //!
 //! With a single client that waits for each write, gRPC costs as much CPU as consensus itself.
-//! [`log`] carries the replication stream, and [`asks`] the frequent calls. All other calls use
-//! gRPC, as does all traffic with older members that don't support links.
+//! [`log`] carries the replication stream, and [`asks`] carries the frequent calls. All other calls
+//! use gRPC, as does all traffic with older members that don't support links.
 
 pub mod asks;
 pub mod log;
@@ -18,7 +18,8 @@ use tonic::{Code, Status};
 
 use super::MESSAGE_BYTES_MAX;
 
-/// Closes a connection after this much silence. Nothing else would close one to a vanished machine.
+/// The time without traffic after which a connection is closed. Otherwise a connection to a
+/// vanished machine would stay open for ever.
 pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 /// Returns the frame codec for peer messages.

@@ -17,8 +17,8 @@ use crate::{
     runtime::Runtime,
 };
 
-/// Serves the incoming link connections, and passes the others on. Dropping the returned stream
-/// closes the links.
+/// Serves the incoming connections that are links, and returns the others for the gRPC server.
+/// Dropping the returned stream closes the links.
 pub fn beside_http(
     incoming: impl Stream<Item = io::Result<Connection>>,
     service: Arc<PeerService>,
