@@ -10,7 +10,7 @@
 //! | file | job |
 //! |---|---|
 //! | `definition`, `settings`, `step` | the application's steps, and the types that a step sees |
-//! | `keys`, `record`, `history`, `wait` | the records and their transitions, without I/O |
+//! | `keys`, `record/`, `history`, `wait` | the records and their transitions, without I/O |
 //! | `input`, `results` | the data of a run |
 //! | `worker`, `engine`, `inbox` | one process: its state, and the requests that it watches |
 //! | `scheduler` | one share: drivers for active runs, and a timer for waiting ones |

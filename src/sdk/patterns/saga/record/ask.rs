@@ -1,0 +1,32 @@
+//! An operator's request to retry a step, skip it, or undo the run.
+
+use ringfence_client::KeyValue;
+use serde::{Deserialize, Serialize};
+
+use super::state::RunState;
+use crate::saga::input;
+
+/// `ask/ID`: an operator's request.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(in crate::saga) struct Ask {
+    #[serde(rename = "do")]
+    pub action: Action,
+    /// With `state`: where the operator saw the run, so that a late skip can't hit the next step.
+    pub at: Option<usize>,
+    pub state: Option<RunState>,
+    pub reason: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(in crate::saga) enum Action {
+    Retry,
+    Skip,
+    Undo,
+}
+
+impl Ask {
+    pub fn decode(kv: &KeyValue) -> Result<Self, String> {
+        serde_json::from_str(input::parse(&kv.value)?.get()).map_err(|why| why.to_string())
+    }
+}

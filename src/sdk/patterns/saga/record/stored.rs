@@ -1,0 +1,178 @@
+//! The records of an open and of an ended run: their fields, their encoding and their size.
+
+use ringfence_client::{DeleteOptions, KeyValue, Op, Txn};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::state::{Refusal, RunState, Stuck};
+use crate::saga::{
+    history::{self, HistoryEntry, is_default},
+    input::{self, Data},
+    keys::Keys,
+    results,
+    wait::Wait,
+};
+
+/// The longest reason in a record, as JSON. Each record reserves space for two.
+pub(super) const REASON_BYTES_MAX: usize = 256;
+/// Space for all but the data to grow: two reasons, a step's name, counters and states. The history
+/// uses what these and the data leave free.
+const RESERVED_BYTES: usize = 2 * REASON_BYTES_MAX + 2 * STEP_NAME_BYTES_MAX + 96;
+/// Every record of a run repeats all names.
+pub(in crate::saga) const STEP_NAME_BYTES_MAX: usize = 64;
+
+/// `done/ID`. It is always smaller than the record that it replaces.
+#[derive(Serialize, Deserialize)]
+pub(in crate::saga) struct Ended {
+    pub outcome: RunState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    pub version: u32,
+    pub steps: Vec<String>,
+    pub trace: String,
+    pub started_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: Vec<HistoryEntry>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub forgotten: u32,
+    pub data: Data,
+}
+
+/// A step or an undo that a service has accepted and not finished.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::saga) struct Pending {
+    pub note: String,
+    pub polls: u32,
+}
+
+/// `run/07/ID`. The manual describes the fields.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(in crate::saga) struct Record {
+    pub version: u32,
+    pub steps: Vec<String>,
+    pub at: usize,
+    pub state: RunState,
+    pub failures: u32,
+    pub error: Option<String>,
+    pub stuck: Option<Stuck>,
+    pub refused: Option<Refusal>,
+    pub resumed: u32,
+    pub marked: bool,
+    pub crashes: u32,
+    pub by_name: bool,
+    pub trace: String,
+    pub started_ms: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_results: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub signals: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub step_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub wait: Option<Wait>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pending: Option<Pending>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub declined: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: Vec<HistoryEntry>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub forgotten: u32,
+    pub data: Data,
+    /// The stored length, which the field `room` pads it to.
+    #[serde(skip)]
+    pub size: usize,
+}
+
+impl Record {
+    pub fn decode(kv: &KeyValue) -> Result<Self, String> {
+        let record: Self = serde_json::from_slice(&kv.value).map_err(|why| why.to_string())?;
+        if record.at >= record.steps.len() || !matches!(record.state, RunState::Running | RunState::Undoing) {
+            return Err("it is at none of its steps".to_owned());
+        }
+        Ok(Self { size: kv.value.len(), ..record })
+    }
+
+    /// Pads the record to its size.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut bytes = json(self);
+        bytes.pop();
+        bytes.extend(br#","room":""#);
+        bytes.resize(self.size.saturating_sub(2).max(bytes.len()), b' ');
+        bytes.extend(br#""}"#);
+        bytes
+    }
+
+    /// A copy with as much of the history as fits into the record's size.
+    pub(super) fn fitted(&self) -> Self {
+        let mut record = self.clone();
+        while let mut excess @ 1.. = record.encode().len().saturating_sub(record.size) {
+            while excess > 0 {
+                let Some(entry) = history::forget_one(&mut record.history) else { return record };
+                excess = excess.saturating_sub(json(&entry).len() + 1);
+                record.forgotten = record.forgotten.saturating_add(1);
+            }
+        }
+        record
+    }
+
+    /// The size that holds all data and the whole history. Only a record of format 2 grows.
+    pub fn grown_size(&self) -> usize {
+        if self.has_results { self.encode().len() } else { self.size }
+    }
+
+    /// The size without any history.
+    pub fn smallest_size(&self) -> usize {
+        Self { size: 0, ..self.clone() }.fitted().encode().len()
+    }
+
+    /// Adds the writes that store this record, or the run's end.
+    pub fn store(&self, txn: Txn, keys: &Keys, id: &str) -> Txn {
+        let record = self.fitted();
+        if !record.state.has_ended() {
+            return txn.then(Op::put(keys.run(id), record.encode()));
+        }
+        let Self { state: outcome, refused, version, steps, trace, started_ms, history, forgotten, data, .. } = record;
+        let (step, why) = refused.map(|refusal| (refusal.step, refusal.why)).unzip();
+        let ended = Ended { outcome, step, why, version, steps, trace, started_ms, history, forgotten, data };
+        let txn = txn.then(Op::delete(keys.run(id))).then(Op::delete(keys.input(id)));
+        txn.then(Op::delete_with(DeleteOptions::prefix(keys.signals(id)))).then(Op::put(keys.done(id), json(&ended)))
+    }
+
+    /// The bytes that are not for data. They are the same in each state of a run.
+    pub(super) fn overhead(&self) -> usize {
+        let (steps, signals, trace) = (self.steps.clone(), self.signals.clone(), self.trace.clone());
+        Self { steps, signals, trace, started_ms: self.started_ms, ..Self::default() }.encode().len() + RESERVED_BYTES
+    }
+
+    /// Sizes the record so that its data can grow by `room` bytes.
+    pub fn reserve(&mut self, room: usize) {
+        self.size = self.size.max(self.overhead() + (self.data.get().len() + room).min(input::DATA_BYTES_MAX));
+    }
+
+    pub fn step(&self) -> &str {
+        self.steps.get(self.at).map_or("", String::as_str)
+    }
+
+    /// The input in format 2, and the present data in format 1.
+    pub fn input(&self) -> &RawValue {
+        if self.has_results { results::input_in(&self.data) } else { &self.data }
+    }
+
+    /// Brings the data into the form that the steps of a format expect.
+    pub fn convert(&mut self, has_results: bool) {
+        if has_results && !self.has_results {
+            self.data = results::first(&self.data);
+        } else if self.has_results && !has_results {
+            self.data = self.input().to_owned();
+            (self.signals, self.step_ms, self.wait, self.pending) = Default::default();
+        }
+        self.has_results = has_results;
+    }
+}
+
+pub(in crate::saga) fn json(record: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(record).expect("records consist of strings and numbers")
+}
