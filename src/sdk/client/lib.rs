@@ -64,6 +64,8 @@ mod call;
 #[cfg(not(madsim))]
 pub mod environment;
 pub mod fence;
+#[cfg(madsim)]
+mod mistakes;
 mod recipes;
 mod session;
 mod wire;

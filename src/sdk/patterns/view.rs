@@ -294,9 +294,7 @@ impl<T> Updater<T> {
             if matches!(item, WatchItem::Snapshot { first: true, .. }) {
                 staged = Some(Contents::empty());
                 #[cfg(madsim)]
-                if ringfence_probes::on(ringfence_probes::Bug::ViewHalfNew) {
-                    staged = None;
-                }
+                ringfence_probes::plant!(ViewHalfNew => staged = None);
             }
             let (revision, changes) = self.changes(&item);
             let Some(next) = &mut staged else {

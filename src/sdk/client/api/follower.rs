@@ -167,7 +167,9 @@ impl Follower {
                     self.signals.cause.lock().note(&address, &trouble);
                     self.tried.push(address);
                     #[cfg(madsim)]
-                    self.misplace();
+                    if let (Position::From(next), None) = (&mut self.position, &self.ready) {
+                        crate::mistakes::resume_watch(next);
+                    }
                 }
             }
         }
@@ -181,7 +183,7 @@ impl Follower {
         // Discard incomplete parts: the new stream resends the revision from its first part.
         let parts = Parts::default();
         #[cfg(madsim)]
-        let parts = self.parts.kept_by_mistake().unwrap_or(parts);
+        let parts = crate::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
         self.parts = parts;
         let opened = timeout(START_TIMEOUT, self.dispatcher.member(address).watch(self.create())).await;
         let (requests, mut answers) = match opened {
@@ -210,19 +212,6 @@ impl Follower {
             if let Err(end) = self.take(address, answer).await {
                 return end;
             }
-        }
-    }
-
-    /// Injected bug: resumes the watch one revision too early or too late.
-    #[cfg(madsim)]
-    fn misplace(&mut self) {
-        use ringfence_probes::{Bug, on};
-        if let Position::From(next) = self.position
-            && self.ready.is_none()
-        {
-            ringfence_probes::hit(ringfence_probes::marks::WATCH_RESUMED);
-            let early = u64::from(on(Bug::WatchResumesEarly) && next > 1);
-            self.position = Position::From(next + u64::from(on(Bug::WatchResumesLate)) - early);
         }
     }
 
@@ -385,15 +374,6 @@ impl Follower {
 }
 
 impl Parts {
-    /// Injected bug: keeps the parts that a broken stream left behind.
-    #[cfg(madsim)]
-    fn kept_by_mistake(&mut self) -> Option<Self> {
-        if !self.events.is_empty() {
-            ringfence_probes::hit(ringfence_probes::marks::BROKE_BETWEEN_PARTS);
-        }
-        ringfence_probes::on(ringfence_probes::Bug::PartsKeptAfterBreak).then(|| mem::take(self))
-    }
-
     fn add(&mut self, events: Vec<v1::Event>) -> Result<(), StreamEnd> {
         let versions = events.iter().flat_map(|event| event.kv.iter().chain(&event.prev_kv));
         self.bytes += versions.map(|kv| kv.key.len() + kv.value.len()).sum::<usize>();

@@ -99,12 +99,10 @@ impl Kv {
         let request = v1::PutRequest { request_id: number.as_ref().map(|number| number.id), ..request };
         let plan = self.plan("put", bound);
         #[cfg(madsim)]
-        let forgets_attempts = !request.sequential && ringfence_probes::on(ringfence_probes::Bug::LastRefusalCounts);
+        let sequential = request.sequential;
         let answer = self.client.call(plan, request).await;
         #[cfg(madsim)]
-        if forgets_attempts && let Err(Failure { error: error @ Error::Refused { .. }, .. }) = answer {
-            return Err(error);
-        }
+        let answer = answer.map_err(|failure| crate::mistakes::failure_of_put(failure, sequential));
         Ok(put_result(answer.map_err(written)?.body))
     }
 
@@ -235,7 +233,7 @@ const PASSING_REFUSALS: &[&str] = &[
 fn written(failure: Failure) -> Error {
     let is_passing = match &failure.error {
         #[cfg(madsim)]
-        Error::SessionLost { .. } if ringfence_probes::on(ringfence_probes::Bug::LostSessionCounts) => false,
+        Error::SessionLost { .. } if ringfence_probes::plant!(LostSessionCounts) => false,
         Error::SessionLost { .. } => true,
         Error::Refused { reason, .. } => PASSING_REFUSALS.contains(&reason.as_str()),
         _ => false,

@@ -44,7 +44,7 @@ impl LockGuard {
         max_hold: Option<Duration>,
     ) -> Self {
         #[cfg(madsim)]
-        let repeated = repeated && !ringfence_probes::on(ringfence_probes::Bug::LateClaimStays);
+        let repeated = repeated && !ringfence_probes::plant!(LateClaimStays);
         if let Some(limit) = max_hold {
             session.lease().limit_renewals(limit);
         }

@@ -213,9 +213,7 @@ impl OnceRun {
         // From here on the mark must stay, also if this future is dropped: it may already record
         // the success.
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::OnceMarkNotKept) {
-            return insist(&self.session, &self.written(DONE)).await.map(drop);
-        }
+        ringfence_probes::plant!(OnceMarkNotKept => return insist(&self.session, &self.written(DONE)).await.map(drop));
         self.memory.leave();
         let mut answer = insist(&self.session, &self.written(DONE)).await;
         if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {

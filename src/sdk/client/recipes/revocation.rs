@@ -61,8 +61,6 @@ async fn ends(watcher: &mut Watcher) -> Result<(), Option<Error>> {
 
 fn is_end(event: &Event) -> bool {
     #[cfg(madsim)]
-    if ringfence_probes::on(ringfence_probes::Bug::ForcedReleaseUnseen) {
-        return false;
-    }
+    ringfence_probes::plant!(ForcedReleaseUnseen => return false);
     event.kind == EventKind::Delete
 }

@@ -320,7 +320,7 @@ impl Renewer {
         self.backoff.reset();
         let sent = pending.sent;
         #[cfg(madsim)]
-        let sent = counted_from(sent);
+        let sent = if ringfence_probes::plant!(RenewalFromReceipt) { Moment::now() } else { sent };
         for renewal in answer.renewals {
             let Some(entry) = self.leases.get(&renewal.session_id) else {
                 continue;
@@ -360,12 +360,6 @@ impl Renewer {
             over.is_none()
         });
     }
-}
-
-/// Injected bug: counts the lease from the arrival of the answer.
-#[cfg(madsim)]
-fn counted_from(sent: Moment) -> Moment {
-    if ringfence_probes::on(ringfence_probes::Bug::RenewalFromReceipt) { Moment::now() } else { sent }
 }
 
 fn trouble_of(status: &tonic::Status) -> Trouble {

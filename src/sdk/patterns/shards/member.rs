@@ -268,7 +268,7 @@ impl Tenure<'_> {
 
     async fn take(&mut self, shares: Vec<u32>) -> Result<()> {
         #[cfg(madsim)]
-        self.work_before_grant(&shares);
+        ringfence_probes::plant!(ShareBeforeGrant => self.work_before_grant(&shares));
         let (Settings { client, keys, .. }, session) = (&self.member.settings, self.session.clone());
         let claim = move |share| {
             let lock = client.lock(keys.lock(share)).session(&session);
@@ -312,7 +312,7 @@ impl Tenure<'_> {
     /// A planted mistake: work begins because the view shows the share as free.
     #[cfg(madsim)]
     fn work_before_grant(&self, shares: &[u32]) {
-        for number in shares.iter().filter(|_| ringfence_probes::on(ringfence_probes::Bug::ShareBeforeGrant)) {
+        for number in shares {
             let ((stay, share), work) = (self.share(*number, self.view.revision() + 1), self.member.work.clone());
             tokio::spawn(async move {
                 let _ = tokio::time::timeout(RETRY_PAUSE_MAX, share.run(&work, Duration::ZERO)).await;

@@ -204,7 +204,7 @@ impl Reactor<'_> {
         let streams = self.streams;
         let checkpoint = Checkpoint::at(next);
         #[cfg(madsim)]
-        let checkpoint = if ringfence_probes::on(ringfence_probes::Bug::PlaceApart) { self.saved } else { checkpoint };
+        let checkpoint = if ringfence_probes::plant!(PlaceApart) { self.saved } else { checkpoint };
         loop {
             let (mut txn, mut versions) = (also.clone(), Vec::new());
             for (stream, append) in appends {

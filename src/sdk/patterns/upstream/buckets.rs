@@ -46,9 +46,7 @@ impl Bucket {
         self.fill(now);
         let before = std::mem::replace(&mut self.per_second, per_second);
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::PartLeavesTokens) {
-            return;
-        }
+        ringfence_probes::plant!(PartLeavesTokens => return);
         if per_second < before {
             self.tokens *= per_second / before;
         }

@@ -147,9 +147,7 @@ impl Records {
     pub fn has_majority_against(&self, verdict: Revision) -> bool {
         let (votes, callers) = self.tally(verdict);
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::OneVoteOpens) {
-            return votes >= 1;
-        }
+        ringfence_probes::plant!(OneVoteOpens => return votes >= 1);
         votes >= 2 && votes * 2 > callers
     }
 

@@ -15,8 +15,6 @@ use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
 use prost::Message;
 use ringfence_link::Kind;
-#[cfg(madsim)]
-use ringfence_probes::{Bug, on};
 use ringfence_proto::v1::{
     PipelineCancel, PipelineRequest, PipelineResponse, PipelinedCall, PipelinedStatus, pipelined_answer::Answer,
     pipelined_call::Call,
@@ -133,7 +131,7 @@ impl End {
             End::NoLinks => Err(Unanswered::OverGrpc),
             End::Broken(_) if !sent => Err(Unanswered::Failed(unsent())),
             #[cfg(madsim)]
-            End::Broken(_) if on(Bug::RepeatedAfterBreak) => Err(Unanswered::Failed(unsent())),
+            End::Broken(_) if ringfence_probes::plant!(RepeatedAfterBreak) => Err(Unanswered::Failed(unsent())),
             End::Unreachable(status) | End::Broken(status) => Err(Unanswered::Failed(status.clone())),
         }
     }
@@ -209,10 +207,7 @@ impl CallStream {
         let mut queue = self.queue.lock();
         for (id, answer) in answers {
             #[cfg(madsim)]
-            let id = match queue.waiting.keys().min() {
-                Some(&other) if on(Bug::ReplyToAnotherCall) && !queue.waiting.contains_key(&id) => other,
-                _ => id,
-            };
+            let id = crate::mistakes::answered_call(id, queue.waiting.keys());
             // A cancelled call has no waiter.
             if let (Some(reply), Some(answer)) = (queue.waiting.remove(&id), answer) {
                 let _ = reply.send(Ok(answer));
@@ -359,9 +354,7 @@ async fn serve(stream: Arc<CallStream>, opener: Arc<Opener>) {
                 if message.closing {
                     ending.stream.close();
                     #[cfg(madsim)]
-                    if on(Bug::LeftWhenClosing) {
-                        ending.stream.ended(&End::Unreachable(unsent()));
-                    }
+                    ringfence_probes::plant!(LeftWhenClosing => ending.stream.ended(&End::Unreachable(unsent())));
                 }
                 ending.stream.answered(message.answers.into_iter().map(|answer| (answer.id, answer.answer)));
             }

@@ -39,9 +39,7 @@ impl Driver<'_> {
         record.reserve(settings.room);
         self.prepare_wait(&mut record);
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::EffectBeforeRecord) && !record.is_parked() {
-            self.attempt(0, &mut record).await;
-        }
+        ringfence_probes::plant!(EffectBeforeRecord if !record.is_parked() => self.attempt(0, &mut record).await);
         let txn = consuming(self.guarded(), &request).then(Op::txn(record.store(create, keys, id)));
         let answer = self.write(txn, &record).await?;
         if let Some(OpResult::Txn(created)) = answer.results.last() {

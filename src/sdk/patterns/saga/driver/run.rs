@@ -309,9 +309,7 @@ impl<'a> Driver<'a> {
 
     pub(super) fn fenced(&self, txn: Txn) -> Txn {
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::RunWithoutGuard) {
-            return txn;
-        }
+        ringfence_probes::plant!(RunWithoutGuard => return txn);
         let unchanged = Compare::mod_revision(self.keys.run(&self.id)).equals(self.revision);
         txn.when_holds(self.share.lock(), self.share.token()).when(unchanged)
     }
