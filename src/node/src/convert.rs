@@ -3,7 +3,8 @@
 use napi::bindgen_prelude::*;
 use ringfence_bindings::{DEPTH_MAX, Handle, Value};
 
-/// `Number.MAX_SAFE_INTEGER`. A rounded fencing token would be worse than an error.
+/// `Number.MAX_SAFE_INTEGER`. Larger integers cause an error, because JavaScript would round them,
+/// and a rounded fencing token is unsafe.
 const INTEGER_MAX: u64 = (1 << 53) - 1;
 
 pub fn from_js(value: Unknown<'_>, depth: usize) -> Result<Value> {

@@ -18,7 +18,8 @@ use crate::convert::{from_js, to_js};
 
 #[napi]
 pub struct Engine {
-    /// Dropped first, so that the engine's last act can withdraw the claims of these calls.
+    /// Declared before `engine`, so that these calls are cancelled first, and the engine can still
+    /// withdraw their claims while it shuts down.
     calls: RefCell<HashMap<i64, Call>>,
     engine: bindings::Engine,
     wake: Arc<ThreadsafeFunction<i64, (), i64, Status, false, true>>,

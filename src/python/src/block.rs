@@ -67,20 +67,21 @@ impl Block {
             Some(other) => Err(other),
             None => call(&this, "_exit", Some(error)).and_then(|suppress| suppress.extract()),
         };
-        // Ctrl-C, or the loss of an outer lock, may have kept `_exit` from releasing.
+        // Ctrl-C, or the loss of an outer lock, may have interrupted `_exit` before it released the
+        // lock. So `_leave` runs after any error.
         suppress.or_else(|error| call(&this, "_leave", None).and(Err(error)))
     }
 
-    /// Notes a loss. Returns the thread that is inside the block and still has to be interrupted.
-    /// A block that hasn't begun is interrupted as it begins.
+    /// Records that the lock is lost. Returns the thread inside the block, if it hasn't been
+    /// interrupted yet. A block that hasn't been entered is interrupted on entry.
     fn _doom(&self) -> Option<u64> {
         let mut state = self.0.lock();
         state.interrupted = true;
         state.thread.filter(|_| !state.sent)
     }
 
-    /// Raises `Interrupted` in the block if its thread is still at this instruction of this code.
-    /// Nothing here releases the GIL, so the thread can't move on after the check.
+    /// Raises `Interrupted` in the block's thread, if that thread is still at instruction `offset`
+    /// of `code`. Nothing here releases the GIL, so the thread can't move on after the check.
     fn _interrupt_at(&self, frames: &Bound<'_, PyAny>, code: &Bound<'_, PyAny>, offset: i64) -> PyResult<bool> {
         let Some(thread) = self._doom() else { return Ok(false) };
         let frames = frames.call0()?;

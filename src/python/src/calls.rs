@@ -68,7 +68,8 @@ impl Mailbox {
     fn post(&self, number: u64) {
         if let Some((numbers, socket)) = self.0.get() {
             numbers.lock().push(number);
-            // A full socket wakes the reader anyway, and a closed one has no reader.
+            // Errors are harmless: a full socket already wakes the reader, and a closed one has no
+            // reader.
             let _ = (&*socket).write(&[0]);
         }
     }

@@ -1,7 +1,7 @@
 //! Converts between Python's objects and the engine's values.
 //!
-//! Python runs signal handlers inside `str()` and inside any method. So this file ignores no error
-//! of such a call: it may be the handler's.
+//! Python may run a signal handler inside `str()` or any other method. So this file propagates the
+//! errors of such calls: an error may be the handler's exception, such as `KeyboardInterrupt`.
 
 use pyo3::{
     IntoPyObjectExt as _,
@@ -63,7 +63,8 @@ pub fn from_python(object: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
 fn number(object: &Bound<'_, PyAny>) -> PyResult<Option<Value>> {
     let exact = |number: &Bound<'_, PyAny>| -> PyResult<Option<Value>> {
         if number.is_instance_of::<PyInt>() {
-            // An integer fails only by being out of range.
+            // Extracting a `u64` fails only if the integer is out of range. It then becomes a
+            // float.
             return Ok(Some(number.extract().map(Value::Integer).or_else(|_| number.extract().map(Value::Float))?));
         }
         Ok(number.cast::<PyFloat>().ok().map(|number| Value::Float(number.value())))

@@ -9,7 +9,7 @@ mod convert;
 
 use pyo3::prelude::*;
 
-// `Block` relies on the GIL.
+// The module declares that it needs the GIL, because `Block` relies on it.
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<block::Block>()?;

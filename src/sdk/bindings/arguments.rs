@@ -9,7 +9,8 @@ use crate::{
     value::{Handle, Value},
 };
 
-/// The cluster's longest TTL. Longer times, infinity included, count as this.
+/// The longest TTL that the cluster accepts. Longer durations, including infinity, are capped to
+/// it.
 const SECONDS_MAX: f64 = 9e9;
 
 /// The unit in which a language gives times.
@@ -69,7 +70,7 @@ impl Arguments {
         }
     }
 
-    /// The object that the operation works on.
+    /// Takes the handle of the object that the operation works on.
     pub fn target(&mut self) -> Result<Handle> {
         match self.take("on") {
             Value::Handle(handle) => Ok(handle),

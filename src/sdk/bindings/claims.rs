@@ -1,4 +1,4 @@
-//! Opens sessions, and waits for locks, leadership and the turn of a run.
+//! Opens sessions, and waits for locks, for leadership, and for the caller's turn in a `once`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +21,7 @@ const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
 /// The arguments that locks, sets, elections and runs have in common.
 struct Request {
     connection: Arc<Connection>,
-    /// The session that the lock uses, if it has none of its own.
+    /// The session that the caller supplied. `None` if the lock opens a session of its own.
     parent: Option<Arc<Hold>>,
     lock: Lock,
 }
@@ -110,7 +110,7 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
     request.hold(timeout).await
 }
 
-/// Waits for leadership through any outage. Returns null once the client is closed.
+/// Waits for leadership, and keeps retrying during outages. Returns null once the client is closed.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
         let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
@@ -146,7 +146,8 @@ fn is_interruption(error: &Error) -> bool {
     matches!(error, Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. })
 }
 
-/// An outage reads as "no", because the wait for the lock then outlasts it or reports it.
+/// Checks whether the run has already succeeded. Returns false during an outage: the wait for the
+/// lock, which follows, either outlasts the outage or reports it.
 async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
     let finished = match timeout {
         Some(Duration::ZERO) => return Ok(once.finished().await?.is_some()),
@@ -170,7 +171,8 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
     arguments.finish()?;
     let turn = connection.while_open(async {
         let began = Instant::now();
-        // Late callers need no lock, so they don't fail each other's `timeout`.
+        // Check before locking. Callers that come after the success then don't queue for the lock,
+        // where they could time out behind each other.
         if has_succeeded(&once, timeout).await? {
             return Ok(None);
         }

@@ -1,4 +1,4 @@
-//! Makes clients, and releases their locks when they are closed or the program exits.
+//! Creates clients, and releases their locks when they are closed or the program exits.
 
 use std::{
     collections::BTreeMap,
@@ -48,8 +48,8 @@ impl Connection {
     }
 }
 
-/// The clients of one engine. Each stays until it has withdrawn its claims, so that an exit can
-/// wait for that.
+/// The clients of one engine. Each is listed until it has withdrawn its claims, so that the
+/// program's exit can wait for the withdrawal.
 #[derive(Default)]
 pub struct Connections {
     last_number: AtomicU64,
@@ -59,7 +59,8 @@ pub struct Connections {
 type Known = (Client, Arc<Scope>);
 
 impl Connections {
-    /// Returns the handle, and the settings with which another process reaches the same cluster.
+    /// Creates a client. Returns its handle, and the settings that another process needs to reach
+    /// the same cluster.
     pub fn open(&self, mut arguments: Arguments) -> Result<Value> {
         let given = Settings {
             endpoints: arguments.optional("endpoints", members)?,
@@ -69,11 +70,12 @@ impl Connections {
             credentials: arguments.optional("credentials", file)?,
         };
         let deadline = arguments.optional("timeout", Arguments::positive_duration)?;
-        // The test kit's clients ignore the developer's variables.
+        // The test kit's clients ignore the developer's environment variables.
         let is_isolated = arguments.flag("isolated")?;
         arguments.finish()?;
         let mut settings = if is_isolated { given } else { given.or_environment().map_err(Error::from)? };
-        // The client reads these files again, and a daemon may have changed its directory by then.
+        // Make the paths absolute: the client rereads these files later, and a daemon may have
+        // changed its working directory by then.
         let files = [&mut settings.cacert, &mut settings.cert, &mut settings.cert_key, &mut settings.credentials];
         for path in files.into_iter().flatten().filter(|path| path.exists()) {
             *path = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
@@ -100,7 +102,8 @@ impl Connections {
         connection
     }
 
-    /// Locks that the cluster doesn't hear of in time expire with their TTL.
+    /// Releases the locks of all clients, and waits at most `STOP_TIME_MAX`. A lock whose release
+    /// doesn't reach the cluster in time expires with its TTL.
     pub async fn release_all(&self) {
         let all: Vec<_> = self.all.lock().values().cloned().collect();
         let release = |(client, scope): Known| async move {
@@ -119,7 +122,8 @@ pub async fn close(mut arguments: Arguments) -> Result<Value> {
     Ok(Value::Null)
 }
 
-/// Lets a loop over terms or changes end quietly when its client is closed.
+/// Turns the error of a closed client into null, so that a loop over leadership terms or changes
+/// ends without an exception.
 pub fn null_if_closed(failure: Failure) -> Result<Value> {
     if failure.code == Failure::closed().code { Ok(Value::Null) } else { Err(failure) }
 }
@@ -149,7 +153,8 @@ fn members(arguments: &mut Arguments, name: &str) -> Result<Endpoints> {
 
 fn file(arguments: &mut Arguments, name: &str) -> Result<PathBuf> {
     let typed = arguments.text(name)?;
-    // Messages repeat a path, so a private key must not be taken for one.
+    // Error messages quote the path. Refuse PEM text first, so that a private key never appears in
+    // one.
     if typed.contains("-----BEGIN") {
         return Err(Failure::invalid(format!("`{name}` takes the path of a file, not its contents")));
     }

@@ -39,7 +39,7 @@ impl Engine {
         let (stop, stopped) = oneshot::channel();
         let (forwarder, log) = log::channel();
         let context = Arc::new(Context { connections: Connections::default(), log });
-        // With one thread, a request reaches its socket without waking a second one.
+        // A single-threaded runtime sends a request without waking a second thread.
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
         let running = Running { runtime: runtime.handle().clone(), context: context.clone(), unit, _stop: stop };
         thread::Builder::new().name("ringfence".to_owned()).spawn(move || {
@@ -52,7 +52,8 @@ impl Engine {
         Ok(Self(PerProcess::new(running)))
     }
 
-    /// Starts an operation. The engine's thread calls `wake` once the outcome is in the call.
+    /// Starts an operation. The engine's thread calls `wake` once the returned call holds the
+    /// outcome.
     pub fn start(&self, operation: String, arguments: Value, wake: impl FnOnce() + Send + 'static) -> Call {
         let (sender, outcome) = oneshot::channel();
         let task = self.spawn(operation, arguments, move |outcome| {
@@ -65,7 +66,8 @@ impl Engine {
 
     /// Runs a short operation, and blocks until it has the outcome.
     pub fn run(&self, operation: String, arguments: Value) -> Value {
-        // Tokio's channels panic once a thread's locals are gone, as in uWSGI's exit handlers.
+        // Use std's channel. Tokio's channels panic after a thread's thread-locals are destroyed,
+        // as in uWSGI's exit handlers.
         let (sender, outcome) = mpsc::sync_channel(1);
         self.spawn(operation, arguments, move |outcome| drop(sender.send(outcome)));
         outcome.recv().unwrap_or_else(|_| Err(Failure::internal("the engine has stopped"))).into()
@@ -93,7 +95,7 @@ fn panicked(panic: Box<dyn Any + Send>) -> Result<Value> {
     Err(Failure::internal(message.unwrap_or("a panic")))
 }
 
-/// An operation under way. Dropping it cancels the operation and discards its outcome.
+/// An operation in flight. Dropping it cancels the operation and discards its outcome.
 pub struct Call(PerProcess<Pending>);
 
 struct Pending {
@@ -122,8 +124,8 @@ pub fn check(handle: &Handle) -> Value {
     handle.require::<Hold>().and_then(|hold| hold.check()).map(|()| Value::Null).into()
 }
 
-/// Says whether work runs under a lock or session: yes, no, or `None` if that isn't known. A close
-/// or an exit releases only after the work.
+/// Reports whether the program is working under a lock or session; `None` means unknown. Closing
+/// the client or exiting releases the lock only after that work has ended.
 pub fn set_working(handle: &Handle, is_working: Option<bool>) {
     if let Ok(hold) = handle.require::<Hold>() {
         hold.set_work(match is_working {
@@ -134,8 +136,8 @@ pub fn set_working(handle: &Handle, is_working: Option<bool>) {
     }
 }
 
-/// Starts to release a lock or session. This isn't a call, so no cancellation can prevent it.
-/// `succeeded` marks a run of `once` as done. Does nothing in a forked child.
+/// Starts releasing a lock or session. Unlike an operation, this can't be cancelled. `succeeded`
+/// marks a run of `once` as done. Does nothing in a forked child.
 pub fn end(handle: &Handle, succeeded: bool) {
     if let Ok(hold) = handle.require::<Hold>() {
         hold.release(succeeded);

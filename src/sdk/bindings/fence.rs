@@ -1,7 +1,7 @@
 //! The SQL of a fenced transaction, and the meaning of the database's errors. The packages run the
 //! statements on the program's connection.
 //!
-//! The statements have no parameters, because each driver marks those differently.
+//! The statements have no parameters, because each driver has its own syntax for placeholders.
 
 use ringfence_client::{Claim, LockMode, fence::STALE_MESSAGE};
 
@@ -12,16 +12,16 @@ use crate::{
     value::Value,
 };
 
-/// A savepoint ends with its transaction. So releasing it proves that the transaction that has
-/// checked the token is the one that commits.
+/// A savepoint ends with its transaction. If releasing it succeeds just before `COMMIT`, the
+/// transaction that checked the token is still open.
 const MARK: &str = "SAVEPOINT ringfence_fenced";
 const VERIFY: &str = "RELEASE SAVEPOINT ringfence_fenced";
 
 /// PostgreSQL's SQLSTATEs and MySQL's numbers for a missing routine or table.
 const MISSING: &[&str] = &["42883", "42P01", "1305", "1146"];
-/// The same for a missing savepoint or transaction.
+/// The error codes for a missing savepoint or transaction.
 const NO_SAVEPOINT: &[&str] = &["3B001", "25P01", "1305"];
-/// The same for a statement that only works outside a transaction, or outside a failed one.
+/// The error codes for a statement that can't run inside a transaction, or inside a failed one.
 const IN_TRANSACTION: &[&str] = &["25001", "25P02", "1568"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ enum Database {
 }
 
 impl Database {
-    /// Also takes the names that Django and SQLAlchemy use.
+    /// Takes the argument `database`. Also accepts the names that Django and SQLAlchemy use.
     fn take(arguments: &mut Arguments) -> Result<Self> {
         match arguments.text("database")?.trim().to_ascii_lowercase().as_str() {
             "postgres" | "postgresql" => Ok(Self::Postgres),
@@ -44,7 +44,8 @@ impl Database {
         if self == Self::Postgres { "postgres" } else { "mysql" }
     }
 
-    /// Writes unusual names in hexadecimal, which neither a driver nor a setting can misread.
+    /// Returns the statement that checks a claim's token. A name with unusual characters is written
+    /// in hexadecimal, so no driver or database setting can misread it.
     fn check(self, Claim { name, token, .. }: &Claim) -> String {
         let is_plain = name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"/._- ".contains(byte));
         let hex = || name.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
@@ -67,7 +68,8 @@ pub fn statements(mut arguments: Arguments) -> Result<Value> {
         return Err(Failure::invalid(format!("a fenced transaction needs an exclusive lock or an election: {why}")));
     }
     hold.check()?;
-    // A former holder may still lock rows. With one order, it can't deadlock with its successor.
+    // Check the names in sorted order. A former holder may still have rows locked, and a common
+    // order keeps it from deadlocking with its successor.
     claims.sort_by(|one, other| one.name.cmp(&other.name));
     let mut checks = Vec::new();
     if database == Database::Postgres {
@@ -83,9 +85,10 @@ pub fn statements(mut arguments: Arguments) -> Result<Value> {
     ]))
 }
 
-/// Fails with the error that explains a failed `step`. Succeeds if the driver's error should stay.
+/// Translates a database error in `step` into one of our errors, and fails with it. Returns null if
+/// the package should raise the driver's own error.
 ///
-/// `codes` has the error's SQLSTATEs and numbers, separated by spaces.
+/// `codes` holds the error's SQLSTATEs and numbers, separated by spaces.
 pub fn explain(mut arguments: Arguments) -> Result<Value> {
     let database = Database::take(&mut arguments)?.name();
     let (step, codes, message) = (arguments.text("step")?, arguments.text("codes")?, arguments.text("message")?);

@@ -15,24 +15,25 @@ use crate::{
     value::{Handle, Value},
 };
 
-/// The package's view of it. Dropping this releases it, unless work may still run.
+/// The package's handle to a held lock or session. Dropping it releases the lock or session, unless
+/// work may still be running.
 pub struct Hold {
     pub connection: Arc<Connection>,
-    /// `None` after the end, because a session keeps its client's sockets open.
+    /// `None` once the hold has ended, because a `Session` would keep its client's sockets open.
     session: Arc<Mutex<Option<Session>>>,
-    /// The locks of a session.
+    /// If this is a session: the scope that ends the locks which were taken under it.
     scope: Arc<Scope>,
-    /// Empty for a session.
+    /// The lock's claims. Empty if this is a session.
     pub claims: Vec<Claim>,
     state: State,
     released: watch::Receiver<Option<Result<()>>>,
-    /// Held during a proclamation.
+    /// Serializes calls of `proclaim`.
     proclaiming: tokio::sync::Mutex<()>,
 }
 
 impl Hold {
-    /// Starts the task, and describes the hold to the package.
-    /// `parent` is the session that a lock uses, if it has none of its own.
+    /// Spawns the keeper task, and returns the hold's description for the package. `parent` is the
+    /// session that the caller supplied for a lock, if any.
     pub fn start(connection: Arc<Connection>, parent: Option<&Self>, owned: Owned) -> Value {
         let session = owned.session().clone();
         let (claims, subject) = match &owned {
@@ -74,14 +75,15 @@ impl Hold {
         session.ok_or_else(|| self.lose(SESSION_ENDED))
     }
 
-    /// Does nothing after a release, since no later call would report the work's end.
+    /// Records the state of the protected work. Does nothing after a release, because no later call
+    /// would report that the work has ended.
     pub fn set_work(&self, work: Work) {
         if !*self.state.is_given_up.borrow() {
             self.state.work.send_replace(work);
         }
     }
 
-    /// Resolves a handle that is either a client or a hold, which must still be held.
+    /// Resolves the handle of a client or of a hold. Fails if the hold has ended.
     pub fn or_connection(handle: &Handle) -> Result<(Arc<Connection>, Option<Arc<Self>>)> {
         match handle.to::<Self>()? {
             Some(hold) => hold.check().map(|()| (hold.connection.clone(), Some(hold))),
@@ -89,7 +91,8 @@ impl Hold {
         }
     }
 
-    /// Reads the clock itself: after a pause of the process, the task may not have run yet.
+    /// Fails unless the lock or session is still held. Checks the lease against the clock, because
+    /// after a pause of the process the keeper task may not have noticed the expiry yet.
     pub fn check(&self) -> Result<()> {
         let end = *self.state.end.borrow();
         match end {
@@ -99,7 +102,7 @@ impl Hold {
         }
     }
 
-    /// Records a loss that a call has noticed before the task did.
+    /// Records a loss that a call noticed before the keeper task did, and returns its error.
     pub fn lose(&self, cause: &'static str) -> Failure {
         self.state.failure(self.state.end(End::Lost(cause)))
     }
@@ -112,7 +115,7 @@ impl Hold {
         self.state.is_given_up.send_replace(true);
     }
 
-    /// Waits for the end, and returns the error of later calls.
+    /// Waits until the hold ends, and returns the error that later calls get.
     pub async fn failed(&self) -> Failure {
         self.state.failure(self.state.ended().await)
     }

@@ -1,4 +1,4 @@
-//! Looks at the holders of anybody's lock, and takes it away from them for the test kit.
+//! Lists the holders of any lock, and releases their claims by force for the test kit.
 
 use ringfence_client::{Claim, Error, LockMode};
 
@@ -25,7 +25,8 @@ fn describe(claim: Claim) -> Value {
 pub async fn revoke(mut arguments: Arguments) -> Result<Value> {
     let locks = arguments.target()?.require::<Connection>()?.client()?.locks();
     let (name, token) = (arguments.nonempty("name")?, arguments.optional("token", Arguments::integer)?);
-    // The loss may interrupt the caller, which cancels this call but not the task.
+    // Run in a task of its own: losing the lock may interrupt the caller and cancel this call, but
+    // the releases must finish.
     let revoked = tokio::spawn(async move {
         let mut tokens: Vec<_> = locks.describe(&name, 0).await?.owners.iter().map(|claim| claim.token).collect();
         tokens.retain(|owner| token.is_none_or(|token| token == *owner));

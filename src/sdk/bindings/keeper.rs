@@ -1,6 +1,7 @@
 //! The task that owns a lock or a session, so that a loss is noticed at once.
 //!
-//! While the lease lasts, it reports a loss first, and releases only after the [`Work`] has ended.
+//! If the hold ends while its lease is still valid, the task first reports the loss, and releases
+//! the lock only after the [`Work`] has ended.
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
@@ -23,32 +24,34 @@ const YIELDED: &str = "it yields to a candidate with a higher priority";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
-/// Before a leader asks for its successor again after a refusal, as during an upgrade.
+/// The pause before a leader retries a refused wait for its successor. Members may refuse it during
+/// an upgrade.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of the work that a hold protects, as the package reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// None runs, so a close or an exit releases at once.
+    /// No work is running, so closing the client or exiting releases at once.
     Idle,
-    /// A block runs, and the package will report its end.
+    /// Work is running, and the package will report when it ends.
     Running,
-    /// Some may run, and nobody may report its end. It gets one TTL.
+    /// Work may be running, and its end may never be reported. The release waits at most one TTL.
     Unknown,
 }
 
-/// The thing that the task owns.
+/// The session or lock that the keeper task owns.
 pub enum Owned {
     Session(Session),
     Lock(Box<LockGuard>, Purpose),
 }
 
-/// The duty that comes with a lock.
+/// The extra duty that the keeper task has for a lock.
 pub enum Purpose {
     Plain,
-    /// Record the run's success.
+    /// The lock guards a run of `once`: record its success before the release.
     Run(OnceRun),
-    /// Yield to a candidate that has outranked this leader for so long.
+    /// The lock is a leadership: yield once a candidate with a higher priority has waited this
+    /// long.
     YieldsAfter(Duration),
 }
 
@@ -58,14 +61,16 @@ pub enum End {
     Lost(&'static str),
 }
 
-/// How the hold ended. The first end stays.
+/// The state that a hold shares with its keeper task. Only the first cause of the hold's end is
+/// kept.
 #[derive(Clone)]
 pub struct State {
     pub end: watch::Sender<Option<End>>,
     pub work: watch::Sender<Work>,
     /// The package has released or dropped the hold.
     pub is_given_up: watch::Sender<bool>,
-    /// The error for a loss, whose message so far only names the lock or session.
+    /// The template for the hold's errors. Its message only names the lock or session; `failure`
+    /// appends the cause.
     pub subject: Failure,
 }
 
@@ -81,7 +86,7 @@ impl State {
         end.expect("`self` keeps the channel open")
     }
 
-    /// Waits until no work runs, or until work that nobody reports has had its time.
+    /// Waits until the work has stopped. Work whose state is unknown gets at most `ttl`.
     async fn stopped(&self, ttl: Duration) {
         let mut work = self.work.subscribe();
         let _ = work.wait_for(|work| *work != Work::Running).await;
@@ -102,7 +107,8 @@ pub struct Keeper {
     pub state: State,
     pub session: Arc<Mutex<Option<Session>>>,
     pub scope: Arc<Scope>,
-    /// The scopes of its client and its session, each with the loss that its end means.
+    /// The scopes of the hold's client and session, each with the cause to report when that scope
+    /// ends.
     pub endings: Vec<(Ending, &'static str)>,
     pub report: watch::Sender<Option<Result<()>>>,
 }
@@ -139,7 +145,8 @@ impl Keeper {
         }
         let result = match owned {
             Owned::Lock(guard, Purpose::Run(run)) if matches!(end, End::Released { succeeded: true }) => {
-                // Once the mark is written, the run counts, even if the release fails.
+                // The run has succeeded once `finish` has recorded it, so a failed release is
+                // ignored.
                 let finished = run.finish().await;
                 let _ = Owned::Lock(guard, Purpose::Plain).release().await;
                 finished
@@ -153,7 +160,9 @@ impl Keeper {
         }));
     }
 
-    /// Waits for the program's own release. Node reports its [`Work`] only at a close or an exit.
+    /// Waits until the program releases the hold, or its client or session ends. Waiting for the
+    /// [`Work`] isn't enough, because Node reports it only when a client closes or the program
+    /// exits.
     async fn until_given_up(&mut self, owned: &Owned) {
         let mut is_given_up = self.state.is_given_up.subscribe();
         tokio::select! {
@@ -164,7 +173,8 @@ impl Keeper {
         }
     }
 
-    /// Keeps the lease until the work, and that under a session's locks, has stopped.
+    /// Keeps the lease alive until the work has stopped. For a session, this includes the work
+    /// under its locks.
     async fn outlast_work(&mut self, owned: &Owned) {
         let (state, locks) = (self.state.clone(), self.scope.end());
         let mut stopped = pin!(async {
@@ -177,7 +187,8 @@ impl Keeper {
         if timeout(STOP_TIME_MAX, &mut stopped).await.is_ok() {
             return;
         }
-        // The caller of `close` may itself be the work. A session keeps waiting for its locks.
+        // Stop holding up the client's `close`, whose caller may be the very work that this task
+        // waits for. A session still waits for its locks.
         self.endings.remove(0);
         let end = self.state.ended().await;
         if matches!(owned, Owned::Session(_)) {
@@ -188,7 +199,7 @@ impl Keeper {
     }
 }
 
-/// Waits until one of the scopes ends, and returns the loss that this means.
+/// Waits until one of the scopes ends, and returns the cause to report.
 async fn first_ending(endings: &mut [(Ending, &'static str)]) -> &'static str {
     let ended = endings.iter_mut().map(|(ending, cause)| {
         Box::pin(async move {
@@ -214,7 +225,8 @@ impl Owned {
         }
     }
 
-    /// Waits until a leader should yield, which for other holds is never.
+    /// Waits until a leader should yield to a candidate with a higher priority. Never returns for
+    /// other holds.
     async fn outranked(&self) {
         let Self::Lock(guard, Purpose::YieldsAfter(after)) = self else { return pending().await };
         let mut has_warned = false;
@@ -227,8 +239,8 @@ impl Owned {
         }
     }
 
-    /// Fails only for a loss. A cluster that is out of reach doesn't spoil work that has finished
-    /// under a valid lease.
+    /// Releases the lock or closes the session. Fails only if it was already lost. An unreachable
+    /// cluster causes only a warning, because the work finished under a valid lease.
     async fn release(self) -> ringfence_client::Result<()> {
         let remaining = self.session().remaining();
         if remaining.is_zero() {

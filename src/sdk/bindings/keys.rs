@@ -14,11 +14,13 @@ use crate::{
     value::Value,
 };
 
-/// Calls under a lock or session wait out outages: the end of the lease stops them, not this.
+/// The deadline of calls under a lock or session. It is practically infinite, so they retry during
+/// an outage until the lease ends.
 const HELD_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// How often a deletion is tried while new claims appear in its prefix.
+/// Maximum number of retries of a prefix's deletion, if new claims keep appearing in the prefix.
 const SWEEPS_MAX: u32 = 50;
-/// Deletions per transaction: the cluster takes 128 operations, and the fence is one of them.
+/// Maximum deletions per transaction. The cluster accepts 128 operations, and the fence counts as
+/// one.
 const DELETIONS_MAX: usize = 100;
 
 struct Keys {
@@ -54,7 +56,8 @@ impl Keys {
         Ok(entries)
     }
 
-    /// The operations of each step. With `sweeps`, deletions of prefixes go around the claims.
+    /// Returns the operations of each step. With `sweeps`, a prefix's deletion is split into ranges
+    /// that skip the claims.
     async fn expand(&self, steps: &[Step], sweeps: bool) -> Result<Vec<Vec<Op>>> {
         let mut all = Vec::new();
         for step in steps {
@@ -73,7 +76,8 @@ impl Keys {
         }
     }
 
-    /// Deletes all keys of a prefix but the claims. Many claims take several revisions.
+    /// Deletes all keys of a prefix except claims. With many claims this takes several
+    /// transactions.
     async fn sweep(&self, step: &Step) -> Result<Value> {
         let (mut results, mut sweeps) = (Vec::new(), 0);
         loop {
@@ -91,14 +95,16 @@ impl Keys {
         }
     }
 
-    /// A valid lease after the answer shows that the read happened while the lease lasted.
+    /// Reads keys. Under a lock or session, it checks the lease after the response, which proves
+    /// that the read happened while the lease was valid.
     async fn read(&self, options: GetOptions) -> Result<RangeResult> {
         let Some(hold) = &self.hold else { return Ok(self.kv.get_with(options).await?) };
         let range = Box::pin(hold.guard(self.kv.get_with(options))).await?;
         hold.check().map(|()| range)
     }
 
-    /// Under a lock, the cluster compares the token in the same revision as it writes.
+    /// Runs one write. Under a lock, it wraps the write in a transaction that checks the fencing
+    /// token.
     async fn write(&self, op: Op) -> Result<OpResult> {
         let Some(hold) = &self.hold else { return Ok(self.unfenced(op).await?) };
         if hold.claims.is_empty() {

@@ -7,11 +7,11 @@ use tracing::{Event, Level, Metadata, Subscriber, field::Field, level_filters::L
 
 use crate::value::Value;
 
-/// Further messages are dropped until the language reads again.
+/// Maximum number of unread messages. Further ones are dropped until the package reads again.
 const MESSAGES_MAX: usize = 64;
 
 thread_local! {
-    /// Per thread, because a forked child and each worker of Node have an engine of their own.
+    /// Thread-local, because a forked child and each Node worker have their own engine and log.
     static MESSAGES: RefCell<Option<mpsc::Sender<String>>> = const { RefCell::new(None) };
 }
 
@@ -29,7 +29,7 @@ impl Forwarder {
     pub fn install(self) {
         MESSAGES.set(Some(self.0));
         if !tracing::dispatcher::has_been_set() {
-            // It fails only if another engine has just done the same.
+            // This fails only if another engine has just installed the subscriber.
             let _ = tracing::subscriber::set_global_default(Warnings);
         }
     }
@@ -41,7 +41,8 @@ impl Log {
     }
 }
 
-/// Ignores spans. Unlike `tracing-subscriber`, it has no locks that a `fork()` could copy.
+/// A subscriber that forwards warnings and errors, and ignores spans. Unlike `tracing-subscriber`,
+/// it has no locks that a `fork()` could copy while they are held.
 struct Warnings;
 
 impl Subscriber for Warnings {

@@ -22,7 +22,8 @@ pub struct Context {
     pub log: Log,
 }
 
-/// Each future is boxed on its own, so that a `get` doesn't pay for the size of the largest.
+/// Starts the operation with this name. Each future is boxed separately, so that a `get` doesn't
+/// allocate as much as the largest operation.
 pub fn start(context: Arc<Context>, operation: &str, arguments: Arguments) -> BoxFuture<'static, Result<Value>> {
     match operation {
         "connect" => async move { context.connections.open(arguments) }.boxed(),

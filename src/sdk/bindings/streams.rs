@@ -17,7 +17,7 @@ use crate::{
     value::Value,
 };
 
-/// Before a watch is started again, so that quick failures don't make it spin.
+/// The pause before retrying a watch's start, so that quick failures don't cause a busy loop.
 const START_PAUSE: Duration = Duration::from_millis(100);
 
 type Batches = BoxStream<'static, ringfence_client::Result<Vec<Value>>>;
@@ -42,7 +42,8 @@ fn open(connection: Arc<Connection>, batches: Batches) -> Value {
     let (mut ending, (in_use, unused)) = (connection.scope.join(), oneshot::channel());
     let stream = Arc::new(Stream { connection, stop, reader, _in_use: in_use });
     let known = Arc::downgrade(&stream);
-    // A stream that nobody reads would keep the sockets of a closed client open.
+    // Stop the stream when its client closes. An unread stream would otherwise keep the client's
+    // sockets open.
     tokio::spawn(async move {
         tokio::select! {
             biased;
@@ -64,7 +65,8 @@ impl Stream {
     }
 }
 
-/// Returns the batch after the first `seen` ones, or null at the end.
+/// Returns the next batch, given that the package has received `seen` batches. Returns null at the
+/// end of the stream.
 pub async fn next(mut arguments: Arguments) -> Result<Value> {
     let stream = arguments.target()?.require::<Stream>()?;
     let seen = arguments.integer("seen")?;
@@ -86,7 +88,7 @@ pub async fn stop(mut arguments: Arguments) -> Result<Value> {
     Ok(Value::Null)
 }
 
-/// Checks the arguments. The watch reaches the cluster at its first read.
+/// Creates a watch. It only checks the arguments: the watch contacts the cluster at its first read.
 pub fn watch(mut arguments: Arguments) -> Result<Value> {
     let connection = arguments.target()?.require::<Connection>()?;
     let options = match arguments.selection()? {
@@ -94,7 +96,7 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
         Selection::Prefix(prefix) => WatchOptions::prefix(prefix),
     };
     let options = match arguments.optional("after", Arguments::integer)? {
-        // Without a state, only the former version shows that a deleted key was a claim.
+        // Without a snapshot, only the previous version shows that a deleted key was a claim.
         Some(revision) => options.from_revision(revision.saturating_add(1)).prev(),
         None => options.snapshot(),
     };
@@ -106,7 +108,7 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
     Ok(open(connection, items.try_filter_map(move |item| ready(Ok(changes.describe(item)))).boxed()))
 }
 
-/// Starts a watch, through any outage.
+/// Starts a watch, and keeps retrying while the cluster is unavailable.
 async fn start(client: Client, options: WatchOptions) -> ringfence_client::Result<Watcher> {
     let mut has_warned = false;
     loop {
@@ -123,9 +125,10 @@ async fn start(client: Client, options: WatchOptions) -> ringfence_client::Resul
 /// Turns the items of a watch into batches of whole revisions.
 struct Changes {
     shows_claims: bool,
-    /// The parts of a snapshot that isn't whole yet.
+    /// The entries received so far of an incomplete snapshot.
     state: Vec<KeyValue>,
-    /// The watched keys that are claims, because their deletions don't say so.
+    /// The watched keys that are claims. A deletion's event doesn't say whether its key was a
+    /// claim.
     claims: HashSet<Bytes>,
 }
 

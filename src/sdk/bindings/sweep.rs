@@ -1,4 +1,4 @@
-//! Deletes a prefix around the claims in it, which only their locks may delete.
+//! Deletes a prefix but skips the claims in it, which only a release of their lock may delete.
 
 use ringfence_client::{DeleteOptions, KeyValue, Op};
 
@@ -8,12 +8,13 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
 
-/// The least key above this one.
+/// Returns the smallest key that is greater than `key`.
 pub fn after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
-/// One deletion for each run of plain keys among `keys`, which are all keys of the prefix in order.
+/// Returns one range deletion for each stretch of keys between claims. `keys` must be all keys of
+/// the prefix, in order.
 pub fn around_claims(prefix: &[u8], keys: &[KeyValue]) -> Vec<Op> {
     let (mut deletions, mut start) = (Vec::new(), prefix.to_vec());
     let mut has_keys = false;

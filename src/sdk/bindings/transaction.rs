@@ -12,13 +12,13 @@ use crate::{
 const COMPARISONS: &str = "a list of comparisons, such as absent(key)";
 const OPERATIONS: &str = "a list of operations, such as put(key, value)";
 
-/// An operation, with the prefix that it deletes, if it does.
+/// An operation of a transaction. `prefix` is set if the operation deletes a prefix.
 pub struct Step {
     pub op: Op,
     pub prefix: Option<Bytes>,
 }
 
-/// A transaction whose deletions can still be rewritten.
+/// A transaction whose prefix deletions can still be split to skip claims.
 pub struct Draft {
     /// Holds only the comparisons.
     pub when: Txn,
@@ -26,7 +26,7 @@ pub struct Draft {
     pub otherwise: Vec<Step>,
 }
 
-/// `session` is the one that `bind` refers to.
+/// Reads a transaction from the arguments. A put with the option `bind` binds its key to `session`.
 pub fn read(mut arguments: Arguments, session: Option<&Session>) -> Result<Draft> {
     let mut when = Txn::new();
     for item in arguments.list("when", COMPARISONS)? {
@@ -39,7 +39,8 @@ pub fn read(mut arguments: Arguments, session: Option<&Session>) -> Result<Draft
     arguments.finish().map(|()| Draft { when, then, otherwise })
 }
 
-/// Values and numbers have the same four methods, but no common trait.
+/// Builds a comparison. It is a macro because the builders for values and for numbers have the same
+/// four methods, but no common trait.
 macro_rules! relate {
     ($subject:expr, $arguments:ident.$operand:ident) => {{
         let operand = $arguments.$operand("operand")?;
@@ -91,7 +92,8 @@ pub fn operation(mut arguments: Arguments, session: Option<&Session>) -> Result<
     arguments.finish().map(|()| Step { op, prefix })
 }
 
-/// Describes a result as the single call of the same name returns it.
+/// Converts an operation's result to the value that the same operation returns outside a
+/// transaction.
 fn describe(result: OpResult) -> Value {
     match result {
         OpResult::Put(put) => Value::map([("revision", put.revision.into()), ("key", put.key.into())]),
@@ -101,7 +103,8 @@ fn describe(result: OpResult) -> Value {
     }
 }
 
-/// Describes the results of one step. A deletion around claims has any number of them.
+/// Converts the results of one step. A prefix deletion that skips claims has several results, whose
+/// counts are summed.
 pub fn describe_step(step: &Step, mut results: impl Iterator<Item = OpResult>) -> Value {
     let deleted = |result| if let OpResult::Delete(delete) = result { delete.deleted } else { 0 };
     match step.prefix {

@@ -10,8 +10,8 @@ use crate::{
     process::PerProcess,
 };
 
-/// Levels of containers in the deepest arguments: a transaction, its list, an operation. A package
-/// converts deeper containers to [`Value::Other`], so cyclic input can't overflow the stack.
+/// Maximum nesting of arguments: a transaction, its list, an operation. A package converts deeper
+/// containers to [`Value::Other`], so cyclic input can't overflow the stack.
 pub const DEPTH_MAX: usize = 3;
 
 /// An argument or a result.
@@ -55,7 +55,8 @@ impl Value {
         Self::Map(fields.into_iter().map(|(name, value)| (name.into(), value)).collect())
     }
 
-    /// A session's id, as the command line prints it. It doesn't fit into a JavaScript number.
+    /// Formats a session's id as the command line does. It is text because it doesn't fit into a
+    /// JavaScript number.
     pub(crate) fn session(id: SessionId) -> Self {
         Self::Text(format!("{id:016x}"))
     }

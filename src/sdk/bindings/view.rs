@@ -15,7 +15,7 @@ use crate::{
     value::Value,
 };
 
-/// The keys of locks and elections have no value here.
+/// The underlying view. The keys of locks and elections map to `None`.
 type Source = ringfence_patterns::View<Option<Bytes>>;
 
 struct View {
@@ -30,7 +30,7 @@ struct View {
 struct Contents {
     /// `None` once the view or its client is closed.
     source: Option<Source>,
-    /// Counts the changes of `pairs`; 0 until they are loaded.
+    /// Incremented whenever `pairs` changes; 0 until the first load.
     version: u64,
     pairs: Vec<(String, Bytes)>,
 }
@@ -99,7 +99,8 @@ pub fn close(mut arguments: Arguments) -> Result<Value> {
     Ok(Value::Null)
 }
 
-/// Returns the version, whether the view is stale, and the pairs unless that version was `seen`.
+/// Returns the version, whether the view is stale, and the key-value pairs. The pairs are left out
+/// if the version equals the argument `seen`.
 pub fn read(mut arguments: Arguments) -> Result<Value> {
     let (view, seen) = (arguments.target()?.require::<View>()?, arguments.integer("seen")?);
     let mut contents = view.contents.lock();
@@ -114,7 +115,7 @@ pub fn read(mut arguments: Arguments) -> Result<Value> {
     ]))
 }
 
-/// Waits for the first contents, and then for a `revision` if one is given.
+/// Waits until the view has reached `revision`, or without that argument until it has loaded.
 pub async fn reach(mut arguments: Arguments) -> Result<Value> {
     let view = arguments.target()?.require::<View>()?;
     let revision = arguments.optional("revision", Arguments::integer)?;

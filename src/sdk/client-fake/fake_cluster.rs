@@ -15,8 +15,8 @@ use super::status;
 pub struct FakeCluster {
     inner: Mutex<Inner>,
     pub changed: Notify,
-    /// Members make the claim that comes with a new session. If not, they ignore it, as members
-    /// before version 0.2.0 do.
+    /// If true, members accept a claim that comes with the request to open a session. If false,
+    /// they ignore it, as members before version 0.2.0 do.
     pub takes_first_claims: std::sync::atomic::AtomicBool,
 }
 
@@ -47,19 +47,19 @@ impl FakeCluster {
         self.inner().members.insert(id, address);
     }
 
-    /// From now on this member leads, in a new term.
+    /// Makes this member the leader, in a new term.
     pub fn lead(&self, id: u64) {
         let mut inner = self.inner();
         inner.leader = id;
         inner.term += 1;
     }
 
-    /// From now on the cluster uses this feature level.
+    /// Sets the cluster's feature level.
     pub fn raise_level(&self, level: u32) {
         self.inner().level = level;
     }
 
-    /// From now on headers carry these ids of the cluster's name and instance.
+    /// Sets the cluster id and the instance id that response headers carry.
     pub fn identify(&self, name: u64, instance: u64) {
         let mut inner = self.inner();
         (inner.name, inner.instance) = (Some(name), instance);
@@ -97,7 +97,7 @@ impl FakeCluster {
         inner.members.iter().map(member).collect()
     }
 
-    /// Writes a key. A request id that was seen changes nothing.
+    /// Writes a key and returns the revision. A retry with the same request id changes nothing.
     pub fn put(&self, key: &Bytes, value: &Bytes, id: Option<v1::RequestId>) -> u64 {
         let mut inner = self.inner();
         if let Some(id) = id
@@ -123,7 +123,8 @@ impl FakeCluster {
         (inner.revision, inner.keys.values().cloned().collect())
     }
 
-    /// Events from this revision on, and the revision after them.
+    /// Returns the events from revision `from` on, and the next revision. Fails with the compacted
+    /// revision if they are gone.
     pub fn since(&self, from: u64) -> Result<(Vec<v1::Event>, u64), u64> {
         let inner = self.inner();
         if from <= inner.compacted {
@@ -179,7 +180,7 @@ impl FakeCluster {
         Ok(gone.len() as u64)
     }
 
-    /// Joins a queue, or finds the claim there.
+    /// Adds a claim to a lock's queue, or returns the existing claim with this session and suffix.
     pub fn claim(&self, name: &Bytes, session: u64, suffix: &Bytes, value: &Bytes) -> Result<v1::Claim, Status> {
         let mut inner = self.inner();
         if !inner.sessions.contains_key(&session) {

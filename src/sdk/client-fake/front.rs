@@ -51,7 +51,7 @@ impl Front {
         Self { world, node, client, links }
     }
 
-    /// The next connection that isn't HTTP.
+    /// Waits for the next connection that isn't HTTP.
     pub async fn connection(&mut self) -> TcpStream {
         self.links.recv().await.unwrap()
     }
@@ -61,7 +61,7 @@ impl Front {
         self.links.try_recv().is_ok()
     }
 
-    /// Waits for the next link for calls, and completes its handshake.
+    /// Accepts the client's next link of the kind `Calls`, and completes its handshake.
     pub async fn calls(&mut self) -> CallLink {
         let mut stream = self.connection().await;
         assert_eq!(preface::agree(&mut stream, &[Kind::Calls]).await.unwrap(), Some(Kind::Calls));

@@ -20,7 +20,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 pub use fake_cluster::{FakeCluster, header};
 pub use front::{CallLink, Front, over_grpc};
 pub use script::{Fault, Script, no_leader, status};
-// The name that released programs import.
+// An alias that released programs import.
 #[doc(hidden)]
 pub use fake_cluster::FakeCluster as World;
 

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
-/// A failure that a call meets instead of being served.
+/// A failure that a test injects into one call.
 #[derive(Clone, Debug)]
 pub enum Fault {
     /// The call fails with this status, and isn't applied.
@@ -17,7 +17,7 @@ pub enum Fault {
     Hang,
 }
 
-/// The faults of a member, and the number of its calls.
+/// The faults planned for a member, and how many calls of each name it has received.
 #[derive(Default)]
 pub struct Script {
     pub(crate) faults: Mutex<HashMap<&'static str, Vec<Fault>>>,
@@ -33,7 +33,7 @@ impl Script {
     }
 }
 
-/// A status as the server makes them.
+/// Builds a status with a reason in its details, as the real server does.
 pub fn status(code: Code, reason: &str) -> Status {
     let details = ErrorDetails::with_error_info(reason, ringfence_proto::ERROR_DOMAIN, HashMap::new());
     Status::with_error_details(code, reason, details)

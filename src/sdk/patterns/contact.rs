@@ -1,5 +1,5 @@
-//! Checks that the cluster still has a majority. A watch can't show that, because a member without
-//! one keeps confirming its own old state.
+//! Checks that the cluster still has a quorum. A watch can't show that, because a partitioned
+//! member keeps reporting progress from its own stale state.
 
 use std::time::Duration;
 
@@ -20,14 +20,15 @@ impl Contact {
         loop {
             *self.0.lock() = Some(Instant::now());
             sleep(PAUSE).await;
-            // A lasting error is no outage, and the caller's watch reports it.
+            // Retry only transient errors. A permanent error isn't an outage, and the caller's
+            // watch reports it.
             while client.kv().get(&key).await.is_err_and(|error| crate::Error::from(error).is_transient()) {
                 sleep(PAUSE).await;
             }
         }
     }
 
-    /// Returns the time since the last read, or zero if no task keeps the contact.
+    /// Returns the time since the last read, or zero if `keep` hasn't started.
     pub(crate) fn silence(&self) -> Duration {
         self.0.lock().map_or(Duration::ZERO, |confirmed| confirmed.elapsed())
     }

@@ -15,19 +15,19 @@ pub enum Error {
     /// A name, a number, a definition or an input is not acceptable. Nothing was changed.
     #[error("{message}")]
     Invalid {
-        /// Which one, and why.
+        /// Names the invalid value and the problem.
         message: String,
     },
     /// The request contradicts what the cluster has stored.
     #[error("{message}")]
     Conflict {
-        /// Names both sides.
+        /// Describes the request and the stored state.
         message: String,
     },
-    /// The cluster has no record of this.
+    /// The requested item doesn't exist in the cluster.
     #[error("{message}")]
     NotFound {
-        /// Names the missing thing.
+        /// Names the missing item.
         message: String,
     },
     /// A stored record can't be decoded.
@@ -47,8 +47,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the cause may pass by itself: an outage, a lost session, overload or a full state.
-    /// A write that failed in this way may have been applied.
+    /// Whether the cause may go away by itself: an outage, a lost session, overload or a full
+    /// state. A write that failed in this way may have been applied.
     pub fn is_transient(&self) -> bool {
         use ringfence_client::Error::{AnswerLost, NotHeld, Refused, SessionLost, Unknown};
         match self {

@@ -1,17 +1,16 @@
 //! Patterns of resilient systems for a whole fleet, built on the public API of the client.
 //!
-//! | type | purpose |
-//! |---|---|
+//! | type | purpose | |---|---|
 //! | [`View`] | a typed copy of a prefix that knows its revision |
-//! | [`Shards`] | numbered shares of work, each with one living owner |
+//! | [`Shards`] | numbered shares of work, each with one live owner |
 //! | [`Saga`] | steps that continue where a dead worker stopped, and are undone in reverse |
 //! | [`Service`] | an instance that callers can find, with its health |
 //! | [`Upstream`] | balanced calls, with a circuit breaker and limits for the whole fleet |
 //! | [`Streams`] | events with versions, and reactions that follow exactly once |
 //!
 //! A pattern stores its records as JSON beside its name, behind a `~`: `shop/order~saga/new/4711`.
-//! A role for `shop/*` therefore covers them. Anything that lives with a process is a claim, never
-//! a bound key, because a full state still takes claims.
+//! A role for `shop/*` therefore covers them. A record that must end with its process is a claim,
+//! never a key bound to a session, because a cluster whose state is full still accepts claims.
 //!
 //! The crate also runs in the simulation, so it uses no randomness or hash map order. Only the
 //! waits and histories of sagas read the wall clock.

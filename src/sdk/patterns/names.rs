@@ -2,9 +2,9 @@
 
 use crate::error::{Error, Result};
 
-/// Half of the limit for a lock's name; the rest is for the parts that patterns append.
+/// Half of the limit for a lock's name, which leaves space for the suffixes that patterns append.
 const NAME_BYTES_MAX: usize = 512;
-/// Two ids and a name still fit into a lock's name.
+/// Small enough that a pattern's name and two ids fit into a lock's name.
 const ID_BYTES_MAX: usize = 200;
 
 /// Checks the name of a pattern, such as `shop/order`.
@@ -23,7 +23,7 @@ pub fn check_name(name: &str) -> Result<()> {
 /// Checks one part of a key, such as the id of a run. `what` names it in the message.
 ///
 /// # Errors
-/// As [`check_name`], but the limit is 200 bytes, and slashes are refused.
+/// The same as for [`check_name`], but the limit is 200 bytes, and slashes are refused.
 pub fn check_id(what: &str, id: &str) -> Result<()> {
     check_text(what, id, ID_BYTES_MAX)?;
     if id.contains('/') {

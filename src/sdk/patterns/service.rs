@@ -1,4 +1,4 @@
-//! The instances of a service: each holds a shared claim whose value says where and how it is.
+//! Service registration. Each instance holds a shared claim whose value has its address and health.
 
 use std::{fmt, net::Ipv6Addr, time::Duration};
 
@@ -19,20 +19,22 @@ use crate::{
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(10);
 /// Pause before a failed registration or watch is tried again.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// A process that stops waits this long for an unreachable cluster. Then its session expires.
+/// How long a stopping process waits for an unreachable cluster. After that, it leaves its session
+/// to expire.
 pub(crate) const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
-/// Fits every DNS name with scheme and port. Each caller keeps all addresses and zones in memory.
+/// Maximum length of an address or a zone: enough for any DNS name with scheme and port. Each
+/// caller keeps all of them in memory.
 const TEXT_BYTES_MAX: usize = 300;
 
 /// Whether an instance wants calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// It can't answer yet, and gets no calls.
+    /// The instance can't answer yet, and gets no calls.
     Starting,
-    /// It gets calls.
+    /// The instance gets calls.
     Ready,
-    /// It finishes the calls that it has, and gets no new ones.
+    /// The instance finishes its open calls, and gets no new ones.
     Draining,
 }
 
@@ -55,15 +57,16 @@ pub struct Instance {
     /// Callers in the same zone prefer this instance.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Whether it wants calls.
+    /// Whether the instance wants calls.
     pub health: Health,
-    /// The TTL of its session. Callers assume 10 s if it is missing.
+    /// The TTL of the instance's session. Callers assume 10 s if it is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_ms: Option<u32>,
 }
 
 impl Instance {
-    /// Reads a claim. Ordinary keys, such as mirrored claims, never expire and so don't count.
+    /// Decodes an instance from its claim. Ignores ordinary keys, such as mirrored copies of
+    /// claims, because they never expire.
     pub(crate) fn read(kv: &KeyValue) -> Option<Self> {
         let instance = serde_json::from_slice::<Self>(&kv.value).ok();
         let instance = instance.filter(|instance| kv.claim && check_address(&instance.address).is_ok());
@@ -85,7 +88,8 @@ pub struct Service {
     ttl: Duration,
 }
 
-/// The health that the cluster has for this instance, if any, or the reason why it refuses it.
+/// The health that the cluster has stored for this instance, if any, or the error with which it
+/// refuses the registration.
 type Published = Result<Option<Health>>;
 
 impl Service {
@@ -126,7 +130,8 @@ impl Service {
     pub async fn instances(client: &Client, name: &str) -> Result<Vec<Instance>> {
         check_name(name)?;
         let mut claims = client.kv().get_with(GetOptions::prefix(format!("{name}~service/"))).await?.kvs;
-        // A restarted instance replaces its dead predecessor, whose claim lasts for a TTL.
+        // Keep the newest claim for each address: after a restart, the dead process's claim lasts
+        // for one more TTL.
         claims.sort_by_key(|kv| std::cmp::Reverse(kv.create_revision));
         let mut instances: Vec<_> = claims.iter().filter_map(Instance::read).collect();
         instances.sort_by(|one, other| one.address.cmp(&other.address));
@@ -169,15 +174,16 @@ impl Service {
         }
         let Some(guard) = guard else { return };
         let leave = async {
-            // Callers keep an instance that vanishes without this as a last resort.
+            // Announce the drain first. Otherwise callers would keep the vanished instance as a
+            // last resort.
             let _ = self.proclaim(&guard, Health::Draining).await;
             guard.session().close().await
         };
         let _ = timeout(CLOSE_TIME_MAX, leave).await;
     }
 
-    /// Makes a claim if there is none, and keeps its value right until it is lost. The claim stays
-    /// after an error, so that a broken watch doesn't take the instance out of the list.
+    /// Makes a claim if there is none, and keeps its value current until it is lost. The claim is
+    /// kept after an error, so that a broken watch doesn't unregister the instance.
     async fn hold(
         &self,
         held: &mut Option<LockGuard>,
@@ -188,7 +194,8 @@ impl Service {
         let guard = match held.take().filter(LockGuard::is_valid) {
             Some(guard) => {
                 let guard = held.insert(guard);
-                // Publishes changes even while the cluster refuses the watch.
+                // Publish the health here too, so that changes get through even while the cluster
+                // refuses the watch.
                 let _ = self.proclaim(guard, health).await;
                 guard
             }
@@ -207,8 +214,8 @@ impl Service {
         Ok(())
     }
 
-    /// Proclaims whenever the claim differs from the wanted health, until the claim is gone. It
-    /// takes a watch, because a proclamation that arrives late can undo a newer one.
+    /// Proclaims whenever the claim's value differs from the wanted health, until the claim is
+    /// gone. It watches the claim, because a delayed proclamation can overwrite a newer one.
     async fn correct(
         &self,
         guard: &LockGuard,
@@ -287,7 +294,7 @@ impl Registration {
     }
 }
 
-/// Whether an error needs a person, unlike those of an outage.
+/// Whether an error persists until an operator acts, unlike the errors of an outage.
 pub(crate) fn is_lasting(error: &ClientError) -> bool {
     use ClientError::{InvalidArgument, LockHeld, Protocol, Refused, Untrusted};
     matches!(error, Refused { .. } | Untrusted { .. } | InvalidArgument { .. } | Protocol { .. } | LockHeld { .. })

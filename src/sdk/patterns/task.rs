@@ -35,13 +35,14 @@ pub(crate) async fn catch_panic<T>(future: impl Future<Output = T>) -> Result<T,
     })
 }
 
-/// The pause after this many failures in a row: 100 ms, doubled up to `max`, less up to a quarter.
+/// The pause after this many failures in a row: 100 ms, doubled each time up to `max`, minus a
+/// jitter of up to a quarter that `seed` determines.
 pub(crate) fn backoff(failures: u32, max: Duration, seed: u64) -> Duration {
     let full = Duration::from_millis(100 << failures.saturating_sub(1).min(30)).min(max);
     full - full / 1024 * (hash(seed, failures.into()) % 256) as u32
 }
 
-/// Mixes two numbers, in the same way in every process.
+/// Hashes a number with a seed. Every process gets the same result.
 pub(crate) fn hash(seed: u64, number: u64) -> u64 {
     xxh3_64_with_seed(&number.to_le_bytes(), seed)
 }

@@ -27,9 +27,9 @@ use crate::{
     task::Task,
 };
 
-/// How often an idle watch hears from its member, and the pause before a failed one is reopened.
+/// The progress interval of an idle watch, and the pause before a failed watch is reopened.
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// Three missed heartbeats are no longer jitter.
+/// The view counts as behind after three missed heartbeats.
 const BEHIND_AFTER: Duration = Duration::from_secs(3);
 
 /// A typed copy of all keys under a prefix. Reads are local; keys are given without the prefix.
@@ -92,8 +92,8 @@ impl<T: Send + Sync + 'static> View<T> {
         Self::launch(client, prefix.into(), decode, true)
     }
 
-    /// Without `keeps_contact`, the view saves a read a second, and [`View::behind`] doesn't notice
-    /// a lost majority.
+    /// Starts a view. Without `keeps_contact` it makes no quorum read each second, so
+    /// [`View::behind`] doesn't notice a lost quorum.
     pub(crate) fn launch<E: Display>(
         client: &Client,
         prefix: String,
@@ -126,7 +126,7 @@ impl<T> View<T> {
     /// Waits for the first contents.
     ///
     /// # Errors
-    /// Why the last attempt to load them failed. The view keeps trying.
+    /// The error of the last attempt to load them. The view keeps trying.
     pub async fn loaded(&self) -> Result<()> {
         self.until(|status| status.revision.is_some() || status.error.is_some()).await;
         self.error().filter(|_| !self.is_loaded()).map_or(Ok(()), Err)
@@ -169,9 +169,9 @@ impl<T> View<T> {
         self.len() == 0
     }
 
-    /// Looks at all values as of one revision. Updates wait until `look` returns.
+    /// Calls `reader` with all values as of one revision. Updates wait until it returns.
     pub fn read<R>(&self, look: impl FnOnce(Revision, &BTreeMap<String, Arc<T>>) -> R) -> R {
-        // `look` may call the view again.
+        // Take a recursive read lock, because `reader` may call the view again.
         let contents = self.shared.contents.read_recursive();
         look(contents.revision, &contents.values)
     }
@@ -191,7 +191,8 @@ impl<T> View<T> {
     /// prefix. Waits through outages. Cancel safe.
     pub async fn wait_for(&self, revision: Revision) {
         let mut patience = Duration::from_millis(2);
-        // The member may not have the revision yet when it is asked, so ask repeatedly.
+        // Request progress repeatedly, because the member may not have reached the revision when it
+        // is first asked.
         while timeout(patience, self.until(|status| status.revision >= Some(revision))).await.is_err() {
             self.shared.wants_progress.notify_one();
             patience = (patience * 2).min(HEARTBEAT);
@@ -201,11 +202,11 @@ impl<T> View<T> {
     /// Waits until the contents have changed since this clone last returned from this call.
     /// Loading counts as a change. Cancel safe.
     pub async fn changed(&mut self) {
-        // `shared` keeps the sender alive.
+        // This can't fail, because `shared` keeps the sender alive.
         let _ = self.changes.changed().await;
     }
 
-    /// Like [`View::changed`], but fails once the cluster refuses the watch for good.
+    /// Like [`View::changed`], but fails once the cluster refuses the watch with a permanent error.
     pub(crate) async fn changed_or_refused(&mut self) -> Result<()> {
         let mut status = self.shared.status.subscribe();
         let refusal = |status: &Status| status.error.clone().filter(|error| !error.is_transient());
@@ -279,8 +280,8 @@ impl<T> Updater<T> {
     async fn follow(&self) -> Result<Infallible> {
         let present = self.client.kv().get_with(GetOptions::prefix(&self.prefix).count_only()).await?.revision;
         let mut watcher = self.client.watch(WatchOptions::prefix(&self.prefix).snapshot().progress(HEARTBEAT)).await?;
-        // A snapshot stays here until it is complete. If it came from a member that lags, it also
-        // has to catch up with the contents that it replaces.
+        // Holds a new snapshot until it is complete. A snapshot from a lagging member also stays
+        // here until it has caught up with the contents that it replaces.
         let mut staged: Option<Contents<T>> = None;
         loop {
             let item = tokio::select! {

@@ -28,13 +28,14 @@ use tempfile::TempDir;
 
 use crate::process::Process;
 
-/// Limits the kit's own requests. It is long, so that a busy machine fails no test.
+/// The deadline of the kit's own requests. It is long, so that a busy machine doesn't fail a test.
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A server that belongs to one test.
 #[derive(Debug)]
 pub struct TestServer {
-    /// `None` during an outage. It is dropped before its directory.
+    /// `None` during an outage. Declared before `directory`, so that the server stops before its
+    /// files are deleted.
     process: Mutex<Option<Process>>,
     endpoint: String,
     directory: TempDir,

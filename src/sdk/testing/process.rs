@@ -11,8 +11,8 @@ use std::{
 const READY: &str = "ringfenced is ready on ";
 const OPTIONS: [&str; 4] = ["--dev", "--stop-with-stdin", "--founding-wait-ms=0", "--disk-reserve-bytes=1048576"];
 
-/// A running server. Dropping this kills it. So does the end of this process, which closes the
-/// server's standard input.
+/// A running server. Dropping this kills it. The server also stops when the test's process ends,
+/// because that closes its standard input.
 #[derive(Debug)]
 pub struct Process(Child);
 
@@ -43,7 +43,8 @@ impl Process {
     }
 }
 
-/// Cargo puts a workspace's programs one directory above its tests.
+/// Finds `ringfenced`: in `RINGFENCED`, in Cargo's target directory (one level above the test's
+/// binary), or on `PATH`.
 fn program() -> PathBuf {
     let named = env::var_os("RINGFENCED").filter(|path| !path.is_empty()).map(PathBuf::from);
     let built = || Some(env::current_exe().ok()?.parent()?.with_file_name("ringfenced")).filter(|path| path.is_file());

@@ -1,4 +1,4 @@
-//! The members and the leader.
+//! The fake `Cluster` service. It only lists the members and the leader.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::cluster_server::Cluster;

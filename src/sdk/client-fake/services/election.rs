@@ -1,4 +1,4 @@
-//! Elections.
+//! The fake `Election` service.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::election_server::Election;

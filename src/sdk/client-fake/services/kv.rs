@@ -1,4 +1,4 @@
-//! Keys: reading and putting one.
+//! The fake `Kv` service. It only reads and writes single keys.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::kv_server::Kv;

@@ -1,4 +1,4 @@
-//! Exclusive locks.
+//! The fake `Lock` service. It only has exclusive locks.
 
 use std::time::Duration;
 

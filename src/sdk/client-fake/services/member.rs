@@ -38,8 +38,8 @@ impl Member {
         header(&self.world, self.id)
     }
 
-    /// Waits in a queue. A cancelled wait leaves its claim behind, as if the member had died: the
-    /// worst case.
+    /// Waits in a lock's queue. A cancelled wait leaves its claim behind, as if the member had
+    /// died. That is the worst case for the client.
     pub async fn wait(
         &self,
         name: bytes::Bytes,

@@ -1,4 +1,4 @@
-//! Sessions that never expire by themselves.
+//! The fake `Session` service. Its sessions never expire by themselves.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::session_server::Session;
@@ -36,7 +36,7 @@ impl Session for Member {
 
     type RenewStream = Boxed<v1::SessionRenewResponse>;
 
-    /// Each message counts as a call "renew".
+    /// For injected faults and call counts, each message counts as one call named "renew".
     async fn renew(
         &self,
         request: Request<Streaming<v1::SessionRenewRequest>>,

@@ -1,4 +1,4 @@
-//! Watches, one event a message.
+//! The fake `Watch` service. It sends each event in a message of its own.
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::watch_server::Watch;
@@ -14,8 +14,8 @@ use crate::Fault;
 impl Watch for Member {
     type WatchStream = Boxed<v1::WatchResponse>;
 
-    /// Each message that would be sent counts as a call "watch": a fault there breaks the stream,
-    /// or silences it.
+    /// Each outgoing message counts as one call named "watch". A fault injected there breaks the
+    /// stream, or makes it hang.
     async fn watch(
         &self,
         request: Request<Streaming<v1::WatchRequest>>,
@@ -73,7 +73,8 @@ impl Member {
                     return self.say(messages, Body::Canceled(canceled)).await;
                 }
             };
-            // One event a message, so that a stream can break between any two.
+            // Send each event in its own message, so that a test can break the stream between any
+            // two.
             for event in events {
                 let kv = event.kv.clone().unwrap_or_default();
                 let fits = match create.prefix {

@@ -59,9 +59,9 @@ pub struct Rule {
 /// A named set of rules. The role allows an operation if any of its rules does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// Its name.
+    /// The role's name.
     pub name: String,
-    /// Its rules.
+    /// The role's rules.
     pub rules: Vec<Rule>,
 }
 
@@ -71,7 +71,7 @@ pub struct Role {
 pub struct User {
     /// The user's name, a certificate's name, or a token's subject. Empty for the anonymous user.
     pub name: String,
-    /// Names of its roles.
+    /// The names of the user's roles.
     pub roles: Vec<String>,
     /// True if the user has a password to log in with.
     pub has_password: bool,
@@ -95,7 +95,7 @@ pub struct AccessState {
 pub struct WhoAmI {
     /// The user's name; empty for the anonymous user.
     pub principal: String,
-    /// Names of its roles.
+    /// The names of the user's roles.
     pub roles: Vec<String>,
     /// The user's roles allow everything.
     pub admin: bool,

@@ -26,7 +26,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Backup {
     parts: Streaming<v1::ClusterBackupResponse>,
-    /// Held as long as the call is open.
+    /// Keeps the call's connection reserved while the stream is open.
     _call: LongCall,
     address: Address,
     /// The state's revision. Unless the backup is stale, it includes every write that was
@@ -81,7 +81,7 @@ impl Cluster {
     /// and may lack acknowledged writes.
     ///
     /// # Errors
-    /// As [`Cluster::backup`].
+    /// The same as for [`Cluster::backup`].
     pub async fn stale_backup(&self) -> Result<Backup> {
         self.begin_backup(true).await
     }
@@ -177,12 +177,12 @@ pub struct BackupSummary {
     pub newer_format: bool,
 }
 
-/// Reads all of a backup file and checks each part of it. Blocks.
+/// Reads a whole backup file and verifies each part. This function blocks.
 ///
 /// # Errors
-/// [`std::io::ErrorKind::Unsupported`] for a snapshot of an etcd;
-/// [`std::io::ErrorKind::InvalidData`] or [`std::io::ErrorKind::UnexpectedEof`] if it is damaged or
-/// truncated, with the position; otherwise the reader's error.
+/// [`std::io::ErrorKind::Unsupported`] for an etcd snapshot; [`std::io::ErrorKind::InvalidData`] or
+/// [`std::io::ErrorKind::UnexpectedEof`], with the position, if the file is damaged or truncated;
+/// otherwise the reader's error.
 #[cfg(feature = "backup-files")]
 pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummary> {
     let ringfence_proto::backup::Summary { header, bytes, claims, checksum } = ringfence_proto::backup::inspect(input)?;

@@ -1,9 +1,10 @@
-//! The task behind a watcher: follows the changes on one member after the other.
+//! The task behind a watcher. It streams changes from one member, and resumes on another if the
+//! stream breaks.
 //!
 //! The task tracks its position with one number: the next revision to deliver. A new stream begins
-//! there, and the task drops events below it. Progress advances the position while nothing changes,
-//! so that a resume doesn't ask for history that is long gone. An interrupted snapshot has no such
-//! number, and starts over.
+//! there, and the task drops events below it. Progress reports advance the position while nothing
+//! changes, so that a resumed watch doesn't ask for compacted history. An interrupted snapshot
+//! can't be resumed, and starts over.
 
 use std::{convert::Infallible, mem, sync::Arc, time::Duration};
 
@@ -27,13 +28,14 @@ use crate::{
     wire::{Address, Answers, HasHeader as _, millis},
 };
 
-/// The task leaves a member that stays silent for a little over three times this long.
+/// The longest interval between progress reports. The task switches to another member after a
+/// silence of a little over three intervals.
 const PROGRESS_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 /// How long a member may take to establish the watch.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum bytes of one revision that arrives in parts. A server sends less: 40 MiB of keys, two
-/// values and 64 MiB of previous versions.
+/// Maximum size of one revision that arrives in parts. A server never sends this much: at most 40
+/// MiB of keys, two values and 64 MiB of previous versions.
 const REVISION_BYTES_MAX: usize = 128 << 20;
 
 /// An item, and the watch's position after it.
@@ -46,7 +48,7 @@ pub(crate) struct Step {
 /// The watch's position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// The watch starts as its options say.
+    /// Nothing has been received yet, so the watch starts where its options say.
     Start,
     /// The watch is receiving the snapshot of this revision.
     Snapshot(Revision),
@@ -74,7 +76,8 @@ pub(crate) struct Follower {
     backoff: Backoff,
     tried: Vec<Address>,
     distrust: Distrust,
-    /// How often the client had moved to another cluster when the last stream began.
+    /// The dispatcher's count of moves to another cluster, as of the last stream's start. A
+    /// different count means that `position` belongs to the former cluster.
     moves: Option<u64>,
 }
 
@@ -84,7 +87,7 @@ struct Parts {
     bytes: usize,
 }
 
-/// Why a stream is given up.
+/// Why a stream ended.
 enum StreamEnd {
     /// The watcher was dropped or closed.
     Unread,
@@ -135,8 +138,8 @@ impl Follower {
         loop {
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
                 self.tried.clear();
-                // Fail only a watch that is still starting. An established watch waits until the
-                // TLS failure ends.
+                // If TLS fails with every member, fail only a watch that is still starting. An
+                // established watch keeps retrying.
                 if let Some(error) = self.distrust.of_all()
                     && let Some(ready) = self.ready.take()
                 {
@@ -241,7 +244,7 @@ impl Follower {
         wanted.clamp(PROGRESS_MIN, PROGRESS_MAX)
     }
 
-    /// Takes one message from the member.
+    /// Handles one message from the member.
     async fn take(&mut self, address: &Address, answer: v1::WatchResponse) -> Result<(), StreamEnd> {
         if matches!(answer.response, Some(Response::Created(_) | Response::Canceled(_))) {
             self.dispatcher.heard(address, answer.header).await.map_err(StreamEnd::Broken)?;
@@ -262,8 +265,9 @@ impl Follower {
         }
     }
 
-    /// Checks whether the client has moved to another cluster. The position means nothing there, so
-    /// the history up to `revision` is lost.
+    /// Ends the stream if the client has moved to another cluster, where the watch's position is
+    /// meaningless. A watch with a snapshot starts over; any other fails as compacted up to
+    /// `revision`.
     fn check_cluster(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         let moves = self.dispatcher.moves();
         if self.moves.replace(moves).is_none_or(|before| before == moves) {
@@ -286,7 +290,7 @@ impl Follower {
         }
     }
 
-    /// The next revision, 0 if it isn't known.
+    /// The next revision to deliver, or 0 if it isn't known yet.
     fn next(&self) -> Revision {
         match self.position {
             Position::From(revision) => revision,
@@ -329,7 +333,8 @@ impl Follower {
         events.extend(part.events);
         let next = self.next();
         let events: Vec<_> = events.into_iter().map(event).filter(|event| event.kv.mod_revision >= next).collect();
-        // All of the last revision's events are here.
+        // The member sends whole revisions, so the watch can continue after the last event's
+        // revision.
         let Some(last) = events.last() else {
             return Ok(());
         };
@@ -337,8 +342,8 @@ impl Follower {
         self.hand_on(WatchItem::Events(events)).await
     }
 
-    /// Advances the position. Passes the progress on only if there is room: a watcher that isn't
-    /// reading doesn't need it.
+    /// Advances the position. Forwards the progress report only if the channel has capacity: a
+    /// watcher that isn't reading doesn't need it.
     fn progress(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         if let Position::From(next) = self.position {
             self.position = Position::From(next.max(revision + 1));

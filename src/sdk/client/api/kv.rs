@@ -47,8 +47,8 @@ pub struct Kv {
 impl Kv {
     /// Returns a copy whose calls have another deadline.
     ///
-    /// Give [`Session::kv`] a long one to wait out outages while the lease lasts: each write still
-    /// takes effect once. Await [`Session::lost`] beside the call.
+    /// Give [`Session::kv`] a long deadline to keep retrying during outages while the lease lasts;
+    /// each write still takes effect once. Await [`Session::lost`] concurrently with the call.
     pub fn with_deadline(&self, deadline: Duration) -> Kv {
         Kv { client: self.client.with_deadline(deadline), session: self.session.clone() }
     }
@@ -167,9 +167,9 @@ impl Kv {
         }
     }
 
-    /// Advances the cluster to a revision without a change of keys, and counts all history up to it
-    /// as compacted: later changes have greater revisions. Returns the cluster's revision, which
-    /// may have reached `revision` already.
+    /// Advances the cluster's revision to at least `revision` without changing any key, and treats
+    /// all history up to it as compacted. Later changes get greater revisions. Returns the
+    /// cluster's revision.
     ///
     /// # Errors
     /// Refusals.

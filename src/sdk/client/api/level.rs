@@ -2,14 +2,14 @@
 
 use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 
-/// The feature level that added nested transactions and the other fields checked below.
+/// The feature level that added nested transactions and the other fields that this file checks.
 pub(super) const LEVEL_ETCD: u32 = 2;
-/// The level of ZooKeeper's tree, and of reasons for forced releases.
+/// The feature level that added ZooKeeper's tree, and reasons for forced releases.
 pub(super) const LEVEL_TREE: u32 = 3;
 
 /// A request that may use fields that older members don't know.
 pub(super) trait NeedsLevel {
-    /// Whether the request uses such a field.
+    /// Whether the request uses a field that was added at `LEVEL_ETCD`.
     fn is_new(&self) -> bool;
 
     /// The lowest feature level that the request needs.

@@ -10,12 +10,13 @@ use crate::{
     session::Session,
 };
 
-/// The level of the call that sets an ACL.
+/// The feature level that added the call to set an ACL.
 const LEVEL_SUPERUSER: u32 = 4;
 
 impl Client {
-    /// Replaces the ACL of a ZooKeeper node, whatever that ACL allows, and returns the number of
-    /// nodes changed. With `recursive` it also changes all descendants. Requires an admin.
+    /// Replaces the ACL of a ZooKeeper node, regardless of what the current ACL allows, and returns
+    /// the number of nodes changed. With `recursive` it also changes all descendants. Requires an
+    /// admin.
     ///
     /// # Errors
     /// A refusal if the node doesn't exist, the ACL is invalid, or the cluster is below feature

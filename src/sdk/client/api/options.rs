@@ -103,8 +103,8 @@ impl GetOptions {
         Self::new(KeySelector::from_key(key))
     }
 
-    /// The direct children of a path (`path/name`, no further `/`); deeper keys give one entry for
-    /// the child, without a value.
+    /// The direct children of a path: `path/name`, with no further `/`. A child that has only
+    /// deeper keys is returned as one entry without a value.
     pub fn children(path: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::children(path))
     }
@@ -243,7 +243,7 @@ impl PutOptions {
         self
     }
 
-    /// Takes the key as a prefix and appends twenty digits of a counter that never goes back.
+    /// Treats the key as a prefix, and appends a 20-digit counter that only ever increases.
     pub fn sequential(mut self) -> Self {
         self.sequential = true;
         self
@@ -392,8 +392,8 @@ impl WatchOptions {
         self
     }
 
-    /// Gives [`crate::WatchItem::Progress`] at least this often while nothing happens, 100 ms to an
-    /// hour. By default the watcher uses progress only internally, to resume.
+    /// Delivers [`crate::WatchItem::Progress`] at least this often while no key changes; 100 ms to
+    /// an hour. By default the watcher uses progress only internally, to resume.
     pub fn progress(mut self, interval: Duration) -> Self {
         self.progress = Some(interval);
         self

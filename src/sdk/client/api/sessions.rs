@@ -61,7 +61,8 @@ impl Sessions {
         let plan = self.client.write("close session", Safety::Idempotent).about(id, 0);
         match self.client.call(plan, request).await {
             Ok(answer) => Ok(answer.body.deleted),
-            // An earlier attempt of this call closed it, and its count is lost.
+            // An earlier attempt of this call closed the session. The number of deleted keys is
+            // unknown.
             Err(Failure { error: Error::SessionLost { .. }, repeated: true }) => Ok(0),
             Err(failure) => Err(failure.error),
         }

@@ -1,4 +1,4 @@
-//! Building transactions: compare, then one list of operations or the other, in one revision.
+//! Transactions: comparisons select one of two lists of operations, which runs in one revision.
 
 use bytes::Bytes;
 use ringfence_proto::v1;
@@ -68,7 +68,7 @@ impl Txn {
         })
     }
 
-    /// The first session that a put binds its key to.
+    /// Returns the session of the first put that binds its key to one.
     pub(super) fn bound(&self) -> Option<SessionId> {
         let mut ops = self.then.iter().chain(&self.otherwise);
         ops.find_map(|op| match op {
@@ -285,8 +285,8 @@ pub enum Op {
     },
     /// Delete keys.
     Delete(DeleteOptions),
-    /// Read keys; sees what operations before it wrote. Revision and freshness in the options must
-    /// be unset.
+    /// Read keys, including what earlier operations of the transaction wrote. The options must set
+    /// neither a revision nor a freshness.
     Range(GetOptions),
     /// Run a nested transaction.
     Txn(Txn),

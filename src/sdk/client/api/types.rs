@@ -12,10 +12,9 @@ use crate::call::{Revision, SessionId, Token};
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// The value; empty also where only keys were asked for.
+    /// The value. Empty if the read asked for keys only.
     pub value: Bytes,
-    /// The revision in which the key was created, since it was last absent. For a claim its fencing
-    /// token.
+    /// The revision in which the key was last created. For a claim, this is its fencing token.
     pub create_revision: Revision,
     /// The revision of this version.
     pub mod_revision: Revision,
@@ -49,7 +48,8 @@ pub enum LockMode {
     /// Any number of shared owners at a time; none overtakes an exclusive claim that waits.
     Shared,
     /// Up to this many owners at a time, 1 to 1048576. All claims of one name must give the same
-    /// number, unless one was [set](crate::Locks::set_permits) for it, which then applies.
+    /// number, unless a number was [set](crate::Locks::set_permits) for the name, which overrides
+    /// theirs.
     Semaphore(u32),
 }
 
@@ -61,19 +61,19 @@ pub struct Claim {
     pub name: Bytes,
     /// The key that carries the claim.
     pub key: Bytes,
-    /// Its session.
+    /// The session that the claim is bound to.
     pub session: SessionId,
-    /// The client's suffix; empty where the session claims the name once.
+    /// Distinguishes several claims of one session on the same name. Empty if it has only one.
     pub suffix: Bytes,
     /// The fencing token.
     pub token: Token,
-    /// How it shares the name.
+    /// How the claim shares its name with others.
     pub mode: LockMode,
-    /// It is among the owners.
+    /// True if the claim owns the lock; false while it waits.
     pub owner: bool,
     /// The candidate's published value, or a lock client's note for display.
     pub value: Bytes,
-    /// The session's description.
+    /// A description of the client that opened the session, for display.
     pub session_owner: String,
     /// The leader's wall clock when the claim was made, milliseconds since 1970. For display only.
     pub claimed_wall_ms: u64,
@@ -94,7 +94,7 @@ impl Claim {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct LockDescription {
-    /// The revision it was read at.
+    /// The revision at which the lock was read.
     pub revision: Revision,
     /// The owners, oldest first, up to the requested limit; empty if the lock is free.
     pub owners: Vec<Claim>,
@@ -146,7 +146,7 @@ pub struct Validation {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct LeaderView {
-    /// The revision it was read at.
+    /// The revision at which the election was read.
     pub revision: Revision,
     /// The leader's claim, or `None` if there is no leader now.
     pub leader: Option<Claim>,
@@ -158,27 +158,28 @@ pub struct LeaderView {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct SessionInfo {
-    /// Its id.
+    /// The session's id.
     pub id: SessionId,
     /// A description of the client that opened it, for display.
     pub owner: String,
-    /// Its TTL.
+    /// The session's TTL.
     pub ttl: Duration,
-    /// Time to its deadline by the cluster's clock, which stands still while nobody leads.
+    /// The time until the session expires, by the cluster's clock. That clock stops while there is
+    /// no leader.
     pub remaining: Duration,
     /// The leader's wall clock at opening, milliseconds since 1970. For display only.
     pub opened_wall_ms: u64,
-    /// Keys bound to it, claims included.
+    /// The number of keys bound to the session, including claims.
     pub keys: u64,
 }
 
-/// A session and what is bound to it.
+/// A session and its keys.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct SessionDescription {
     /// The session.
     pub session: SessionInfo,
-    /// Keys bound to it, claims included, in order; at most 1000.
+    /// The keys bound to the session, including claims, in order; at most 1000.
     pub keys: Vec<Bytes>,
 }
 
@@ -192,7 +193,7 @@ pub struct RangeResult {
     pub kvs: Vec<KeyValue>,
     /// The range has more keys. Ask again, starting after the last one.
     pub more: bool,
-    /// Keys in the whole range, whatever the limit.
+    /// The number of keys in the whole range, regardless of the limit.
     pub count: u64,
 }
 
@@ -202,9 +203,9 @@ pub struct RangeResult {
 pub struct PutResult {
     /// The revision that the put made.
     pub revision: Revision,
-    /// The key that was written; differs from the one asked for with `sequential`.
+    /// The key that was written. With `sequential`, it includes the appended counter.
     pub key: Bytes,
-    /// The version replaced, if it was asked for and there was one.
+    /// The previous version, if it was requested and the key existed.
     pub prev: Option<KeyValue>,
 }
 
@@ -250,7 +251,7 @@ pub enum OpResult {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct History {
-    /// The revision it was read at.
+    /// The revision at which the history was read.
     pub revision: Revision,
     /// The versions, newest first.
     pub versions: Vec<KeyVersion>,
@@ -269,7 +270,7 @@ pub struct Event {
     /// The new version. For a deletion, it holds the key, and the deletion's revision as
     /// `mod_revision`.
     pub kv: KeyValue,
-    /// The version before, if it was asked for and history still had it.
+    /// The previous version, if it was requested and hasn't been compacted.
     pub prev: Option<KeyValue>,
 }
 
@@ -293,8 +294,8 @@ pub enum WatchItem {
         first: bool,
         /// Whether this is the last part.
         complete: bool,
-        /// The revision of the state; the same for all its parts. Events follow from the next one
-        /// on.
+        /// The snapshot's revision, which is the same in all its parts. Events start at the next
+        /// revision.
         revision: Revision,
         /// The entries of this part, in key order.
         kvs: Vec<KeyValue>,
@@ -309,13 +310,13 @@ pub enum WatchItem {
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its node id.
+    /// The member's node id.
     pub id: u64,
     /// `host:port` for clients.
     pub client_address: String,
     /// `host:port` for members.
     pub peer_address: String,
-    /// It votes; otherwise it is a learner.
+    /// True for a voter, false for a learner.
     pub voter: bool,
 }
 
@@ -360,25 +361,25 @@ pub struct ClusterStatus {
 pub struct MemberStatus {
     /// The member's id, addresses and role.
     pub member: Member,
-    /// It answered. If not, `error` says why and the rest is empty.
+    /// Whether the member answered. If not, `error` says why and the other fields are empty.
     pub reachable: bool,
-    /// Why it didn't answer.
+    /// Why the member didn't answer.
     pub error: String,
-    /// The leader that it follows; its own id if it leads.
+    /// The leader that the member follows; its own id if it leads.
     pub leader: Option<u64>,
-    /// Its raft term.
+    /// The member's Raft term.
     pub term: u64,
-    /// Last log entry on its disk.
+    /// The index of the last log entry on the member's disk.
     pub last_log_index: u64,
-    /// Last entry it knows to be committed.
+    /// The index of the last entry that the member knows to be committed.
     pub committed_index: u64,
-    /// Last entry it has applied.
+    /// The index of the last entry that the member has applied.
     pub applied_index: u64,
-    /// Last entry it has purged.
+    /// The index of the last entry that the member has purged from its log.
     pub purged_index: u64,
-    /// Last entry that its newest snapshot covers.
+    /// The index of the last entry that the member's newest snapshot covers.
     pub snapshot_index: u64,
-    /// Its revision.
+    /// The revision of the member's state.
     pub revision: Revision,
     /// History is compacted up to this revision.
     pub compacted_revision: Revision,
@@ -394,13 +395,13 @@ pub struct MemberStatus {
     pub history_bytes: u64,
     /// Bytes on disk.
     pub disk_bytes: u64,
-    /// Bytes free on the disk of its data.
+    /// Free bytes on the disk that holds the member's data.
     pub disk_free_bytes: u64,
     /// Free space is below the configured reserve. The member takes no writes and doesn't lead
-    /// until there is room.
+    /// until space is freed.
     pub disk_full: bool,
-    /// Its disk is stalled, or recently was. The member doesn't stand for election, and doesn't
-    /// lead during the stall.
+    /// The member's disk is stalled, or recently was. The member doesn't stand for election, and
+    /// doesn't lead during the stall.
     pub disk_stalled: bool,
     /// A sentence that says why the member doesn't take part yet: the cluster isn't founded, or the
     /// member lost its disk and must first receive all data.
@@ -411,14 +412,14 @@ pub struct MemberStatus {
     pub commit: Option<String>,
     /// Time since the member started.
     pub uptime: Duration,
-    /// Running hash of its state at `applied_index`.
+    /// The running hash of the member's state at `applied_index`.
     pub state_hash: u64,
     /// The newest feature level that this member understands.
     pub level: u32,
-    /// The feature level that the cluster uses, by what this member has applied.
+    /// The cluster's feature level, according to this member's applied state.
     pub cluster_level: u32,
-    /// It has applied what the cluster had committed when it started; true for older releases that
-    /// don't report it.
+    /// Whether the member has applied everything that was committed before it started. Always true
+    /// for older releases, which don't report it.
     pub caught_up: bool,
     /// Approximate bytes of memory that keys, claims and sessions take.
     pub state_memory_bytes: u64,
@@ -426,25 +427,26 @@ pub struct MemberStatus {
     pub state_bytes_limit: u64,
     /// The lowest of all members' limits, beyond which new keys are refused; 0 if none is known.
     pub state_bytes_max: u64,
-    /// The member whose limit that is.
+    /// The member that has the limit `state_bytes_max`.
     pub state_bytes_max_of: Option<u64>,
     /// The callers that this member refused in the last minute for exceeding a per-caller limit,
     /// each with that limit.
     pub bounded: Vec<String>,
-    /// When the certificate of its client port expires, milliseconds since 1970; `None` without
-    /// TLS.
+    /// When the certificate of the member's client port expires, milliseconds since 1970; `None`
+    /// without TLS.
     pub client_certificate_ends_wall_ms: Option<u64>,
-    /// When the certificate of its peer port expires, milliseconds since 1970; `None` without TLS.
+    /// When the certificate of the member's peer port expires, milliseconds since 1970; `None`
+    /// without TLS.
     pub peer_certificate_ends_wall_ms: Option<u64>,
-    /// The faults that it has found, and that an operator must look at.
+    /// The faults that the member has detected, and that need an operator's attention.
     pub alarms: Vec<Alarm>,
-    /// The cluster has removed it.
+    /// Whether the cluster has removed this member.
     pub removed: bool,
-    /// The node ids of the members to which its calls keep failing.
+    /// The node ids of the peers that this member keeps failing to reach.
     pub unreached: Vec<u64>,
 }
 
-/// A fault that endangers the cluster's single history.
+/// A fault that may cause the members' states to diverge.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Alarm {
@@ -453,6 +455,6 @@ pub struct Alarm {
     pub kind: String,
     /// What happened, and what to do.
     pub message: String,
-    /// When it began, in milliseconds since 1970.
+    /// When the alarm was raised, in milliseconds since 1970.
     pub since_wall_ms: u64,
 }

@@ -44,12 +44,11 @@ pub struct Watcher {
 }
 
 impl Client {
-    /// Starts a watch, and waits until it is in place: no change that is made after this returned
-    /// is missed.
+    /// Starts a watch, and waits until it is established. The watcher sees every change made after
+    /// this call returns.
     ///
     /// # Errors
-    /// [`Error::Compacted`] for a past revision that is gone; refusals;
-    /// [`Error::Unavailable`].
+    /// [`Error::Compacted`] if the start revision was compacted; refusals; [`Error::Unavailable`].
     pub async fn watch(&self, options: WatchOptions) -> Result<Watcher> {
         if options.snapshot && options.start != 0 {
             return Err(Error::InvalidArgument {

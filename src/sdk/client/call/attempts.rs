@@ -19,14 +19,14 @@ use super::{
 };
 use crate::wire::{Address, HasHeader, Member, NO_ANSWER, UnaryRequest};
 
-/// A member that has answered within this time is taken to be alive.
+/// A member that has answered within this time is assumed to be alive.
 const ALIVE_MAX: Duration = Duration::from_secs(3);
 
 /// A call that succeeded.
 #[derive(Debug)]
 pub(crate) struct Answer<T> {
     pub(crate) body: T,
-    /// When the attempt that was answered was sent.
+    /// When the successful attempt was sent.
     pub(crate) sent: Moment,
 }
 
@@ -68,7 +68,7 @@ impl Dispatcher {
         .await
     }
 
-    /// As [`Dispatcher::call`], where `ask` makes an attempt.
+    /// Like [`Dispatcher::call`], but the function `ask` makes each attempt.
     pub(crate) async fn attempt<A, F>(
         self: &Arc<Self>,
         plan: Plan,
@@ -281,7 +281,7 @@ mod tests {
         wire::{Dialer, Traces},
     };
 
-    /// The one member takes 40 ms to refuse, so some deadlines fall into an attempt.
+    /// The only member takes 40 ms to refuse, so some of the deadlines expire during an attempt.
     #[tokio::test(start_paused = true)]
     async fn a_write_that_is_always_refused_never_ends_as_unknown() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -6,10 +6,10 @@
 
 use ringfence_proto::v1;
 
-/// Tells clusters apart.
+/// Identifies a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Identity {
-    /// A hash of the name.
+    /// A hash of the cluster's name.
     name: u64,
     /// The instance id; 0 from old members, and from members that haven't applied it yet.
     instance: u64,
@@ -21,7 +21,7 @@ impl Identity {
     }
 }
 
-/// Where an answer comes from.
+/// The cluster that a response comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     /// The client's cluster.
@@ -59,7 +59,8 @@ impl Binding {
         match &mut self.own {
             None => Origin::Unproven,
             Some(own) if own.name != seen.name => Origin::OtherName,
-            // An upgraded cluster gets its id while clients use it.
+            // Adopt the instance id if none is known yet: an upgraded cluster gets its id while
+            // clients use it.
             Some(own) if own.instance == 0 || own.instance == seen.instance => {
                 own.instance = seen.instance;
                 Origin::Own

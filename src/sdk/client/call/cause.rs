@@ -3,10 +3,11 @@
 use super::verdict::Trouble;
 use crate::wire::Address;
 
-/// The latest error that best explains a call's failure.
+/// The failure that best explains why a call failed.
 ///
-/// Each round tries a member that is down last. Its "no connection" must not hide the answer of a
-/// member that is up, such as the name of a missing founder.
+/// The latest failure wins, with one exception. Each round tries unreachable members last, and
+/// their "no connection" must not hide the response of a member that is up, which may name the real
+/// problem.
 #[derive(Debug, Default)]
 pub(crate) struct Cause(Option<(Address, Trouble)>);
 
@@ -29,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_stands_until_another_one_comes_or_its_member_is_gone() {
+    fn an_unreachable_member_does_not_hide_the_response_of_another() {
         let [a, b] = ["a:1", "b:1"].map(|name| Address::parse(name, "http").unwrap());
         let mut cause = Cause::default();
         let mut after = |address, trouble| {

@@ -29,7 +29,8 @@ impl Moment {
     /// Time from `now` until this moment: the smaller of the two clocks' results.
     pub(crate) fn left(self, now: Moment) -> Duration {
         let by_boot = self.since_boot.saturating_sub(now.since_boot);
-        // In simulation the instant is true time, which no machine can read.
+        // In the simulation, `instant` is the true time, which a client with a drifting clock can't
+        // know.
         if cfg!(madsim) {
             return by_boot;
         }
@@ -63,7 +64,7 @@ fn since_boot() -> Duration {
     Duration::ZERO
 }
 
-/// Tells the simulation that a renewal which was sent at this moment is acknowledged.
+/// Reports to the simulation that the renewal sent at `sent` was acknowledged.
 #[cfg(madsim)]
 pub(crate) fn tell_renewed(session: u64, ttl: Duration, sent: Moment) {
     let now = madsim::time::TimeHandle::current().elapsed();

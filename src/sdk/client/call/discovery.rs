@@ -24,9 +24,11 @@ use crate::wire::{Address, HasHeader, NO_ANSWER};
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
 /// How long a member may take to describe its cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The next member is asked after this time, so that dead ones don't add up their timeouts.
+/// The delay before the search also asks the next member, so that the timeouts of dead members
+/// overlap.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
-/// A member that stays silent for this long doesn't keep the client from moving.
+/// How long a survey waits for each member. After that, a silent member no longer keeps the client
+/// from moving to another cluster.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The client assumes that a member isn't replaced within this time of its last answer.
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
@@ -53,7 +55,8 @@ impl Dispatcher {
         Ok(origin)
     }
 
-    /// Fails if the member was last seen in another cluster, unless it is back or the client moves.
+    /// Checks that the client may send a request to this member. If the member last answered for
+    /// another cluster, this surveys all members, and fails if that is still so.
     pub(crate) async fn admit(&self, address: &Address) -> Result<(), Trouble> {
         if self.is_foreign(address) {
             Box::pin(self.survey()).await;
@@ -61,8 +64,9 @@ impl Dispatcher {
         if self.is_foreign(address) { Err(foreign()) } else { Ok(()) }
     }
 
-    /// Turns a refusal by another cluster into a failed attempt. Refusals carry no header, so this
-    /// asks the member. If it doesn't answer, the refusal stands.
+    /// Turns a refusal from another cluster into a failed attempt. Refusals carry no header, so
+    /// this asks the member which cluster it belongs to. If the member doesn't answer, the refusal
+    /// is kept.
     pub(crate) async fn verified(self: &Arc<Self>, address: &Address, verdict: Verdict) -> Verdict {
         let is_doubtful = match &verdict {
             Verdict::Final(Error::SessionLost { .. } | Error::NotHeld { .. }) => true,
@@ -81,7 +85,8 @@ impl Dispatcher {
         verdict
     }
 
-    /// Asks all members at once, and moves to another cluster if only that one answers.
+    /// Asks all members at once. Moves the client to another cluster if that cluster has a leader
+    /// and no member of the client's own answers.
     async fn survey(&self) {
         let moves = self.moves();
         let ask = |address: Address| async move {
@@ -99,7 +104,8 @@ impl Dispatcher {
                 }
                 Origin::Unproven => false,
                 Origin::OtherInstance => true,
-                // A stray endpoint, such as one of a test cluster, never takes over.
+                // Follow a cluster of another name only if it has replaced ours at this address. A
+                // stray endpoint, such as a test cluster's, must never take over.
                 Origin::OtherName => self.was_own(&address),
             };
             if may_succeed && answer.leader != 0 {
@@ -133,7 +139,7 @@ impl Dispatcher {
         });
     }
 
-    /// Asks more and more members until one knows a leader.
+    /// Asks one member after another, with overlapping requests, until one knows the leader.
     async fn find_leader(&self) {
         let (mut tried, mut answers) = (Vec::new(), FuturesUnordered::new());
         loop {

@@ -26,7 +26,7 @@ pub(crate) struct Dispatcher {
     pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
     pub(super) refresh: Mutex<Refresh>,
     router: Mutex<Router>,
-    /// Locked before `router`.
+    /// Lock order: take this before `router`.
     binding: Mutex<Binding>,
     /// The client uses only the configured endpoints, and ignores discovered members.
     keeps_to_named: bool,
@@ -44,6 +44,8 @@ pub(super) struct Refresh {
 }
 
 impl Dispatcher {
+    /// Creates a dispatcher for these endpoints.
+    ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint or an empty list.
     pub(crate) fn new(endpoints: &[String], dialer: Dialer, retry: RetryPolicy) -> Result<Self> {
@@ -86,7 +88,7 @@ impl Dispatcher {
         self.router.lock().prefer(address);
     }
 
-    /// Prefers other members for a while.
+    /// Marks the member as failed, so that calls prefer other members for a while.
     pub(super) fn rest(&self, address: &Address) {
         self.router.lock().failed(address, Instant::now());
     }
@@ -122,12 +124,14 @@ impl Dispatcher {
         router.outdated(term) || router.leader().is_none()
     }
 
-    /// How often the client has moved to another cluster. Revisions don't compare across a move.
+    /// How often the client has moved to another cluster. Revisions from before and after a move
+    /// aren't comparable.
     pub(crate) fn moves(&self) -> u64 {
         self.binding.lock().moves
     }
 
-    /// Moves to the header's cluster, unless the client has moved more than `moves` times.
+    /// Binds the client to the header's cluster. Returns false if another task has moved the client
+    /// since the caller read `moves`.
     pub(super) fn move_to(&self, header: &v1::ResponseHeader, moves: u64) -> bool {
         let mut binding = self.binding.lock();
         if binding.moves != moves {
@@ -139,7 +143,7 @@ impl Dispatcher {
         true
     }
 
-    /// Takes note of an attempt that failed.
+    /// Updates the routing state after a failed attempt, and looks for the leader.
     pub(crate) fn failed(self: &Arc<Self>, address: &Address, trouble: &Trouble) {
         {
             let mut router = self.router.lock();

@@ -36,7 +36,7 @@ pub enum Error {
     },
     /// The write was applied once, but its response was lost, and was too large for the cluster to
     /// keep for a retry. Read the result; don't repeat the write. Only writes through
-    /// [`Session::kv`](crate::Session::kv) that ask for many previous values can end so.
+    /// [`Session::kv`](crate::Session::kv) that ask for many previous values can fail this way.
     #[error("the write was done, by revision {revision}, and its answer was too large to be kept: read what it left")]
     AnswerLost {
         /// The state's revision after the write; 0 if unknown.
@@ -66,11 +66,11 @@ pub enum Error {
         /// Names the holder.
         message: String,
     },
-    /// The claim is gone (released, released by force), isn't an owner, or is another session's:
-    /// stop acting for it.
+    /// The claim was released, is still waiting, or belongs to another session. Stop the work that
+    /// it protects.
     #[error("the claim with token {token} is not held: {message}")]
     NotHeld {
-        /// The token in question; 0 where the claim never got one.
+        /// The claim's token; 0 if it never got one.
         token: Token,
         /// The cluster's message.
         message: String,
@@ -81,14 +81,14 @@ pub enum Error {
         /// History is compacted up to this revision.
         compacted: Revision,
     },
-    /// This watch was read too slowly, and history was compacted away under it: events between
-    /// `next` and `compacted` are lost to it. Start from the present state.
+    /// The watcher was read too slowly, and the history that it still needed was compacted. The
+    /// events from `next` to `compacted` can't be delivered. Start from the present state.
     #[error(
         "the watch was too slow: it needed revision {next}, and history up to {compacted} was compacted away, \
              start from the present state"
     )]
     TooSlow {
-        /// The next revision that it would have delivered.
+        /// The next revision that the watcher would have delivered.
         next: Revision,
         /// History is compacted up to this revision.
         compacted: Revision,

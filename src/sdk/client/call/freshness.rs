@@ -8,8 +8,8 @@ use super::ids::Revision;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 #[non_exhaustive]
 pub enum Freshness {
-    /// Sees every write that was acknowledged before the read was sent. Costs a round among the
-    /// members.
+    /// Sees every write that was acknowledged before the read was sent. Costs a round trip to a
+    /// quorum.
     #[default]
     Linearizable,
     /// Reads the member's locally applied state, which may be old, but is at least at

@@ -1,9 +1,9 @@
-//! Finds out whether a member is in touch with the cluster, for calls that stay open.
+//! Health checks for calls that stay open.
 //!
-//! A wait or a watch can sit on a member that hangs or was cut off, while the cluster goes on
-//! without it. The open call shows nothing of that. So its owner regularly sends a read that needs
-//! a quorum, and all calls of a client share the answers. A member counts as out of touch only if
-//! another one isn't: while nobody leads, waits stay where they are.
+//! A wait or a watch may be open on a member that hangs or is partitioned, and the call itself
+//! shows no sign of that. So the client regularly sends that member a read that needs a quorum. All
+//! calls of a client share the results. The client leaves a member only if another one passes the
+//! check, so waits stay in place while the cluster has no leader.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const PERIOD: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Dispatcher {
-    /// Waits until the member is out of touch and another one is in touch. Later calls prefer that
-    /// one. Cancel safe.
+    /// Waits until this member fails its health check while another member passes it. Later calls
+    /// prefer the healthy member. Cancel safe.
     pub(crate) async fn out_of_touch(&self, address: &Address) {
         loop {
             sleep(jitter(PERIOD)).await;
@@ -42,7 +42,7 @@ impl Dispatcher {
         }
     }
 
-    /// Whether the member has just answered a read that needs a quorum of the client's cluster.
+    /// Checks whether the member answers a read that needs a quorum. Reuses a recent result.
     pub(crate) async fn in_touch(&self, address: &Address) -> bool {
         let last = self.health.lock().entry(address.clone()).or_default().clone();
         let mut last = last.lock().await;

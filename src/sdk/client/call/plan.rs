@@ -14,7 +14,7 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(4);
 /// The minimum time that a call gets for an answer. With less, it would mistake a healthy cluster
 /// for an outage.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
-/// Upper bound of [`Plan::reserve`].
+/// The maximum that [`Plan::reserve`] returns.
 const RESERVE_MAX: Duration = Duration::from_millis(250);
 
 /// Whether a call may be retried.
@@ -38,7 +38,7 @@ pub(crate) struct Plan {
     pub(crate) safety: Safety,
     pub(crate) toward: Toward,
     pub(crate) deadline: Instant,
-    /// After this, no member is asked a second time.
+    /// After this time, the call starts no new round over the members.
     pub(crate) last_round: Instant,
     pub(crate) subject: Subject,
 }
@@ -59,8 +59,8 @@ impl Plan {
         Self { what, safety, toward: Toward::Leader, deadline, last_round: deadline, subject: Subject::default() }
     }
 
-    /// Fits the call into a wait that has this much time left. However short that is, the cluster
-    /// gets the time to answer once.
+    /// Shortens the call's deadline to fit a wait that has `left` to go. The call still gets
+    /// `ANSWER_TIME_MIN`, so that the cluster can answer once.
     pub(crate) fn within(mut self, left: Option<Duration>) -> Self {
         let now = Instant::now();
         if let Some(left) = left.filter(|left| *left < self.deadline.saturating_duration_since(now)) {
@@ -83,7 +83,8 @@ impl Plan {
         }
     }
 
-    /// The last part of the call's time, which is too short to expect an answer in.
+    /// Returns the time before the deadline in which no attempt starts, because a response would
+    /// probably come too late.
     pub(super) fn reserve(&self, begun: Instant) -> Duration {
         (self.deadline.saturating_duration_since(begun) / 10).min(RESERVE_MAX)
     }

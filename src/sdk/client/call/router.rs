@@ -34,9 +34,9 @@ struct Node {
     seed: bool,
     failures: u32,
     rests_until: Option<Instant>,
-    /// The time of its last answer.
+    /// When the member last answered.
     heard: Option<Instant>,
-    /// Its last answer came from another cluster.
+    /// The member's last response came from another cluster.
     foreign: bool,
     /// A member of the client's cluster has been at this address.
     was_own: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// `seeds` must not be empty; `home` is an index into it.
+    /// Creates a router. `seeds` must not be empty, and `home` is an index into it.
     pub(crate) fn new(seeds: Vec<Address>, home: usize) -> Self {
         let mut nodes: Vec<Node> = Vec::new();
         for address in seeds {
@@ -172,7 +172,8 @@ impl Router {
             }
         }
         self.home = self.nodes.iter().position(|node| Some(&node.address) == home.as_ref()).unwrap_or(0);
-        // If the leader's address belonged to another cluster, it has been repaired.
+        // The client's cluster names this address as its leader, so the address no longer belongs
+        // to another cluster.
         if let Some(node) = leader.as_ref().and_then(|leader| self.node(leader)) {
             node.foreign = false;
         }
@@ -230,7 +231,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_failed_rests_longer_each_time_and_is_asked_if_all_rest() {
+    async fn a_failed_member_is_avoided_for_longer_each_time_but_used_if_all_have_failed() {
         let now = Instant::now();
         let mut router = router();
         router.failed(&at("b"), now);

@@ -49,7 +49,7 @@ pub(crate) struct Trouble {
     pub(crate) unreached: bool,
     /// The member is up but knows no leader.
     pub(crate) no_leader: bool,
-    /// The leader's client address, where it was named.
+    /// The leader's client address, if the response named it.
     pub(crate) leader: Option<String>,
     /// The minimum pause before a retry.
     pub(crate) retry_after: Option<Duration>,
@@ -59,12 +59,12 @@ pub(crate) struct Trouble {
 }
 
 impl Trouble {
-    /// The member failed.
+    /// A failure of the member itself.
     pub(crate) fn member(message: impl Into<String>) -> Self {
         Self { message: message.into(), member_failed: true, ..Self::default() }
     }
 
-    /// The member is down, or out of reach.
+    /// A failure to reach the member: it is down or partitioned.
     pub(crate) fn unreached(message: impl Into<String>) -> Self {
         Self { unreached: true, ..Self::member(message) }
     }
@@ -144,8 +144,8 @@ fn judge_code(status: &Status) -> Verdict {
 /// The message for an unimplemented call, which servers report without any text.
 const NO_SUCH_CALL: &str = "the server doesn't know this call: it may be the port for members instead of that for clients, or an earlier version";
 
-/// Detects a round of attempts in which TLS failed with every member. One bad certificate is no
-/// reason to give up, and neither is a member that is down.
+/// Detects a round of attempts in which TLS failed with every member. Only then does a call give
+/// up: a single bad certificate, or a member that is down, isn't enough.
 #[derive(Debug, Default)]
 pub(crate) struct Distrust {
     asked: u32,
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn no_leader_is_surely_not_done_and_may_name_one() {
+    fn no_leader_means_not_applied_and_may_name_the_leader() {
         let status = status(Code::Unavailable, "NO_LEADER", &[("leader", "n2:7601"), ("retry_after_ms", "50")]);
         let Verdict::NotDone(trouble) = judge(&status, subject()) else {
             panic!("{status:?}");

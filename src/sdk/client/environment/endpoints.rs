@@ -2,7 +2,8 @@
 
 use ringfence_input::typed::{self, Unclear};
 
-/// The local cluster of `scripts/cluster` and, with its first port, `ringfenced --dev`.
+/// The endpoints of the local cluster that `scripts/cluster` starts. `ringfenced --dev` listens on
+/// the first port.
 pub const DEFAULT: &str = "http://127.0.0.1:7601,7602,7603";
 
 /// Members' URLs, at least one.
@@ -75,7 +76,8 @@ pub fn parse(text: &str) -> Result<Endpoints, EndpointsError> {
     if urls.is_empty() { Err(EndpointsError::Empty) } else { Ok(Endpoints(urls)) }
 }
 
-/// Scheme, host and port of one item; `before` is scheme and host of the item before it.
+/// Parses one item into its scheme, host and port. `before` holds the previous item's scheme and
+/// host, which serve as defaults.
 fn one(item: &str, before: (&'static str, &str)) -> Result<(&'static str, String, u16), EndpointsError> {
     let wrong = || EndpointsError::Address(item.to_owned());
     let port_of = |text: &str| match text.parse::<u16>() {
@@ -123,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn people_and_env_files_write_it_in_other_ways() {
+    fn quotes_spaces_and_semicolons_are_accepted() {
         let two = ["http://db1:7601", "http://db2:7601"];
         for list in [
             "\"db1:7601,db2:7601\"\r",
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scheme_of_an_item_is_that_of_the_one_before() {
+    fn an_item_without_a_scheme_inherits_the_previous_one() {
         assert_eq!(urls("https://a:1,b:2,3"), ["https://a:1", "https://b:2", "https://b:3"]);
         assert_eq!(urls("a:1,https://b:2"), ["http://a:1", "https://b:2"]);
         assert_eq!(parse("a:1,[::1]:2").expect("is a list").with_tls().0, ["https://a:1", "https://[::1]:2"]);

@@ -21,7 +21,8 @@ pub fn name(endpoint: &str) -> String {
     address.replace(['/', '\0'], "_")
 }
 
-/// The spellings that a user may have logged in with, the given one first.
+/// Returns the file names that a login to this endpoint may have used: as typed, in lowercase, and
+/// with the other loopback names.
 fn names(endpoint: &str) -> Vec<String> {
     let name = name(endpoint);
     let lower = name.to_ascii_lowercase();

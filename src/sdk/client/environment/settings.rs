@@ -15,7 +15,7 @@ use crate::{
     wire::{Credentials, TlsOptions},
 };
 
-/// Largest PEM input, so that an endless device can't fill the memory.
+/// Maximum size of a PEM input, so that an endless stream such as `/dev/zero` can't exhaust memory.
 const PEM_BYTES_MAX: u64 = 1 << 20;
 
 impl Client {
@@ -65,7 +65,7 @@ pub enum SettingsError {
     /// A file or pipe can't be read.
     #[error("{}: {source}", file.display())]
     Unreadable {
-        /// Its path.
+        /// The file's path.
         file: PathBuf,
         /// The system's error.
         source: io::Error,
@@ -120,7 +120,7 @@ impl Settings {
     /// A builder with these endpoints, certificates and credentials.
     ///
     /// # Errors
-    /// If the settings of TLS are incomplete, or name a pipe that can't be read.
+    /// If the TLS settings are incomplete, or name a pipe that can't be read.
     pub fn builder(&self) -> Result<ClientBuilder, SettingsError> {
         let Endpoints(urls) = self.urls();
         let mut builder = Client::builder(&urls);

@@ -1,4 +1,4 @@
-//! A job of a whole fleet: three machines call at the same time, and one of them does the work.
+//! A job that a fleet runs once: three machines call at the same time, and only one does the work.
 //!
 //! `cargo run -p ringfence-client --example once`
 
@@ -11,7 +11,7 @@ use ringfence_client::{Client, OnceTurn, Result};
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let client = Client::connect(shared::endpoints()).await?;
-    // Each run has a name of its own. A nightly job takes the date.
+    // Each run needs a unique name. A nightly job would use the date.
     let second = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let name = format!("examples/once/{second}");
     let machines = ["Ann", "Ben", "Cleo"].map(|who| tokio::spawn(call(client.clone(), name.clone(), who)));
@@ -30,7 +30,7 @@ async fn call(client: Client, name: String, who: &'static str) -> Result<()> {
             println!("{who}: does it, with token {}", guard.token());
             tokio::select! {
                 () = tokio::time::sleep(Duration::from_millis(200)) => run.finish().await?,
-                // The run is dropped, so that the next caller takes over.
+                // Dropping the unfinished run lets the next caller take over.
                 loss = guard.lost() => println!("{who}: lost its turn ({loss:?}), stops at once"),
             }
         }

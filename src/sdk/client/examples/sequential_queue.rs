@@ -1,4 +1,4 @@
-//! A work queue: producers append under numbers that never go back, consumers take the oldest
+//! A work queue: producers append under increasing sequence numbers, consumers take the oldest
 //! entry, each exactly once.
 //!
 //! `cargo run -p ringfence-client --example sequential_queue`
@@ -12,8 +12,8 @@ const QUEUE: &str = "examples/queue/";
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let client = Client::connect(shared::endpoints()).await?;
-    // Writes within a session have one effect, however often a lost answer makes the client send
-    // them.
+    // A write through a session takes effect once, even if the client retries it after a lost
+    // response.
     let session = client.open_session(SessionOptions::new().owner("sequential_queue")).await?;
     let kv = session.kv();
     for job in ["wash", "dry", "fold"] {

@@ -1,5 +1,5 @@
-//! Configuration that is always up to date: first the present state, then every change, over lost
-//! connections too.
+//! Configuration that is always up to date: the watch delivers the current state, then every
+//! change, even across lost connections.
 //!
 //! `cargo run -p ringfence-client --example watch_config`
 

@@ -20,8 +20,8 @@ use crate::{
     session::{CleanupGuard, FirstClaims, Session},
 };
 
-/// A wait with less time left than this counts as out of time. A member can't make a claim faster,
-/// so it would report a free lock as contended.
+/// With less time left than this, the client tries once instead of queuing. A member needs about
+/// this long to make a claim, so a shorter wait would report a free lock as contended.
 const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 
 /// A lock request with the session that claims it.
@@ -29,7 +29,7 @@ const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 pub(super) struct Claimant {
     request: LockRequest,
     pub(super) session: Session,
-    /// The session ends with this lock.
+    /// The session was opened for this lock, and is closed with it.
     pub(super) own: bool,
     suffix: Bytes,
     /// The claims, if they were made together with the session.
@@ -40,8 +40,8 @@ pub(super) struct Claimant {
 }
 
 impl Claimant {
-    /// Uses the caller's session with a new suffix, or opens a session together with its claims.
-    /// That counts as waiting.
+    /// Prepares a claim. Uses the caller's session with a new suffix, or opens a session together
+    /// with its claims. The time for opening counts against the wait's limit.
     pub(super) async fn new(request: LockRequest, only_if_free: bool, began: Instant) -> Result<Self> {
         request.check()?;
         let distinction = request.session.as_ref().map(|_| format!("{:016x}", random_number()));
@@ -72,7 +72,8 @@ impl Claimant {
                 Ok(guard)
             }
             Err(failure) => {
-                // A member that dies may leave a set's free locks behind.
+                // Skip the withdrawal only if the request certainly left no claim. A set may have:
+                // a member that dies halfway can leave claims on the set's free locks.
                 if matches!(failure.error, Error::LockHeld { .. }) && !failure.repeated && !self.request.is_set() {
                     withdrawals.iter_mut().for_each(CleanupGuard::disarm);
                 }
@@ -105,7 +106,8 @@ impl Claimant {
         Ok(guard)
     }
 
-    /// As [`Claimant::granted`], but always asks as a candidate if the lock can be an election.
+    /// Like [`Claimant::granted`], but campaigns as a candidate, unless the request is for a set or
+    /// is out of time.
     pub(super) async fn elected(self) -> Result<LockGuard> {
         if self.is_out_of_time() || self.request.is_set() {
             return self.granted().await;
@@ -164,8 +166,8 @@ impl Claimant {
         Ok(self.queue_wait().granted(ask).await?.claims)
     }
 
-    /// Records that the attempt with this number is sent, and returns the number. The number keeps
-    /// a member that withdraws an abandoned attempt from withdrawing a later one.
+    /// Records that the attempt with this number is being sent, and returns the number. Members use
+    /// it so that withdrawing an abandoned attempt never removes a later attempt's claim.
     fn attempt(&self, number: u64) -> u64 {
         self.repeated.store(number > 1, Ordering::Relaxed);
         number
@@ -209,7 +211,8 @@ async fn open(request: &LockRequest, only_if_free: bool, began: Instant) -> Resu
         let v1::LockAcquireRequest { name, session_id, mode, permits, value, .. } = request.single(0, &suffix);
         FirstClaims::One(v1::SessionClaim { session_id, name, mode, permits, value, only_if_free })
     } else {
-        // A session's first claim can't have the suffix that carries the priority.
+        // Open the session alone: a claim that comes with a new session can't have a suffix, and
+        // the priority is encoded in the suffix.
         return Ok((client.open_session_within(&request.options, left).await?, Vec::new()));
     };
     client.open_session_with_claims(&request.options, first, left).await

@@ -124,7 +124,8 @@ struct ObserverTask {
     name: Bytes,
     views: mpsc::Sender<Result<LeaderView>>,
     last: Option<LeaderView>,
-    /// How often the client had moved to another cluster at the last view.
+    /// The dispatcher's count of moves to another cluster, as of the last view. Revisions aren't
+    /// comparable across a move.
     moves: u64,
 }
 
@@ -165,7 +166,8 @@ impl ObserverTask {
         }
     }
 
-    /// Observes on one member until the stream ends. `NotDone` means that it never started.
+    /// Streams views from one member until the stream ends. `NotDone` means that the stream never
+    /// started.
     async fn observe_at(&mut self, address: &Address) -> Verdict {
         let call = self.dispatcher.member(address).long();
         let request = v1::ElectionObserveRequest { name: self.name.clone() };

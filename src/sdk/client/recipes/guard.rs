@@ -1,4 +1,4 @@
-//! A lock that is held.
+//! The guard of a held lock.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -73,7 +73,7 @@ impl LockGuard {
         &self.claims
     }
 
-    /// The session that holds it.
+    /// The session that holds the lock.
     pub fn session(&self) -> &Session {
         &self.session
     }
@@ -140,8 +140,8 @@ impl LockGuard {
     ///
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: work done since then may
-    /// have overlapped with another owner's. After [`Loss::HeldTooLong`] the lock is released all
-    /// the same. [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster
+    /// have overlapped with another owner's. After [`Loss::HeldTooLong`] the lock is still
+    /// released. [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster
     /// could not be reached.
     pub async fn release(mut self) -> Result<()> {
         let lost = self.lost_already();

@@ -42,21 +42,21 @@ impl LatchBuilder {
         self
     }
 
-    /// TTL of its sessions; see [`SessionOptions::ttl`]. 10 s by default.
+    /// The TTL of the candidate's sessions; see [`SessionOptions::ttl`]. 10 s by default.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.options = self.options.ttl(ttl);
         self
     }
 
-    /// Description of its sessions.
+    /// Describes the candidate's sessions for operators.
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
         self.options = self.options.owner(owner);
         self
     }
 
-    /// The candidate's priority; higher is better. While it waits, it steps back for candidates
-    /// with a higher priority. As the leader it stays until it calls [`LeaderLatch::step_down`].
-    /// Members before version 0.3.0 ignore priorities.
+    /// The candidate's priority; higher is better. A waiting candidate lets those with a higher
+    /// priority go first. A leader keeps leading until it calls [`LeaderLatch::step_down`]. Members
+    /// before version 0.3.0 ignore priorities.
     pub fn priority(mut self, priority: u16) -> Self {
         self.priority = Some(priority);
         self
@@ -172,7 +172,7 @@ impl LeaderLatch {
         self.token().is_some()
     }
 
-    /// The token of its leadership, while it leads.
+    /// The latch's fencing token, or `None` if it doesn't lead.
     pub fn token(&self) -> Option<Token> {
         match self.state() {
             LatchState::Leading { token } => Some(token),
@@ -180,7 +180,7 @@ impl LeaderLatch {
         }
     }
 
-    /// The claim of its leadership, while it leads: its token, and the session that made it.
+    /// The latch's claim, with its token and session, or `None` if it doesn't lead.
     pub fn claim(&self) -> Option<Claim> {
         match self.shared.candidacy.get() {
             Candidacy::Leading { session, claim } if session.is_valid() => Some(claim),
@@ -230,21 +230,21 @@ impl LeaderLatch {
         })
     }
 
-    /// Resigns, and campaigns again at the back of the queue. It has no leadership from the call
-    /// on, whatever the result. Does nothing if it doesn't lead.
+    /// Resigns, and campaigns again at the back of the queue. Leadership ends as soon as this is
+    /// called, even if it fails. Does nothing if the latch doesn't lead.
     ///
     /// # Errors
     /// As [`Session::close`].
     pub async fn step_down(&self) -> Result<()> {
         match self.shared.candidacy.get() {
-            // The task sees the session end, and opens a new one.
+            // The latch's background task sees the session end, and opens a new one.
             Candidacy::Leading { session, .. } => session.close().await,
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
 
-    /// Resigns and closes the latch's session. Leadership ends with the call, whatever the result.
-    /// If the cluster is unreachable, the client retries in the background.
+    /// Resigns and closes the latch's session. Leadership ends as soon as this is called, even if
+    /// it fails. If the cluster is unreachable, the client retries in the background.
     ///
     /// # Errors
     /// As [`Session::close`].
@@ -253,7 +253,7 @@ impl LeaderLatch {
         self.shared.close();
         match candidacy {
             Candidacy::Leading { session, .. } => session.close().await,
-            // The task closes the session of a candidate that waits.
+            // A waiting candidate's session is closed by the latch's background task.
             Candidacy::Waiting | Candidacy::Closed { .. } => Ok(()),
         }
     }
@@ -345,8 +345,8 @@ async fn stand_once(shared: &Shared) -> Result<()> {
     Ok(())
 }
 
-/// A stream of a latch's states. From [`LeaderLatch::changes`]. It lives on when the latch is
-/// dropped, which closes it.
+/// A stream of a latch's states. From [`LeaderLatch::changes`]. It can outlive the latch, whose
+/// drop it reports as the closed state.
 #[derive(Debug)]
 pub struct LatchChanges {
     shared: Arc<Shared>,
@@ -372,7 +372,7 @@ impl LatchChanges {
         }
     }
 
-    /// The same as a [`futures::Stream`].
+    /// Converts this into a [`futures::Stream`] of the same states.
     pub fn into_stream(self) -> impl Stream<Item = LatchState> {
         futures::stream::unfold(self, |mut changes| async move {
             let state = changes.next().await?;

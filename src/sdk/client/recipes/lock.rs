@@ -12,7 +12,8 @@ use crate::{
     session::{Client, Loss, Session, SessionOptions},
 };
 
-/// A lock, or a set of locks, about to be taken. From [`Client::lock`] or [`Client::lock_all`].
+/// A lock, or a set of locks, that hasn't been acquired yet. From [`Client::lock`] or
+/// [`Client::lock_all`].
 ///
 /// Each acquisition makes a claim of its own: two of them in one process exclude each other, also
 /// with one session.
@@ -28,11 +29,10 @@ impl Client {
     }
 
     /// A set of up to 32 locks to take together, all or none. Sets can't deadlock each other,
-    /// whatever the order of their names. Each lock has its own token; see
-    /// [`LockGuard::token_of`].
+    /// whatever the order of their names. Each lock has its own token; see [`LockGuard::token_of`].
     ///
-    /// A waiting set already owns its free locks, so later callers wait behind it there. Members
-    /// need version 0.3.0.
+    /// A waiting set already owns its free locks, so later callers of those locks wait behind it.
+    /// Members need version 0.3.0.
     pub fn lock_all<N: AsRef<[u8]>>(&self, names: impl IntoIterator<Item = N>) -> Lock {
         Lock(LockRequest {
             client: self.clone(),
@@ -92,8 +92,8 @@ impl Lock {
         self
     }
 
-    /// Uses this session instead of opening one: then TTL and owner are that session's, and it
-    /// outlives the lock.
+    /// Uses this session instead of opening one. The session's TTL and owner then apply, and the
+    /// session outlives the lock.
     pub fn session(mut self, session: &Session) -> Self {
         self.0.session = Some(session.clone());
         self
@@ -105,8 +105,8 @@ impl Lock {
         self
     }
 
-    /// Limits the wait, outages included. Without it, `acquire` waits for ever. A request that is
-    /// under way at the end gets up to two more seconds.
+    /// Limits the wait, including outages. Without a limit, `acquire` waits forever. A request that
+    /// is in flight at the limit gets up to two more seconds.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.0.wait = Some(wait);
         self
@@ -124,8 +124,8 @@ impl Lock {
         self
     }
 
-    /// Waits as a candidate with this priority; higher is better. While it waits, it steps back for
-    /// candidates with a higher priority. As the owner it can learn of them from
+    /// Waits as a candidate with this priority; higher is better. A waiting candidate lets those
+    /// with a higher priority go first. The owner can learn of such candidates from
     /// [`LockGuard::successor`].
     ///
     /// Only a single exclusive lock can have a priority. Members before version 0.3.0 ignore it.
@@ -134,17 +134,17 @@ impl Lock {
         self
     }
 
-    /// Waits until the lock is granted. The wait goes on over lost connections and members, and
+    /// Waits until the lock is granted. The wait survives lost connections and failed members, and
     /// keeps its place in the queue. Dropping the future withdraws the claim in the background.
     ///
-    /// Without [`Lock::session`] the wait goes on through outages, too: after one that is longer
-    /// than the TTL the claim is made anew, with another session, at the end of the queue.
+    /// Without [`Lock::session`], the wait also survives outages. After an outage longer than the
+    /// TTL, the client claims again with a new session, at the end of the queue.
     ///
     /// # Errors
-    /// At the end of [`Lock::wait`]: [`Error::Timeout`] if others hold the lock, and
+    /// When [`Lock::wait`] runs out: [`Error::Timeout`] if others hold the lock, and
     /// [`Error::Unavailable`] if the cluster doesn't answer. [`Error::SessionLost`] if the session
     /// ended meanwhile, [`Error::NotHeld`] if the claim was released by force, and refusals.
-    /// [`Error::InvalidArgument`] if the settings don't fit together, or a set breaks its limits.
+    /// [`Error::InvalidArgument`] if the settings conflict, or a set exceeds its limits.
     pub async fn acquire(self) -> Result<LockGuard> {
         let (request, began) = (self.0, Instant::now());
         if request.session.is_some() {
@@ -196,7 +196,7 @@ impl Lock {
     }
 }
 
-/// Whether an outage or a restore has ended the session, and not an operator.
+/// Whether the session ended because of an outage or a restore, and wasn't closed by an operator.
 async fn is_outage(session: &Session, moves: u64) -> bool {
     session.client().dispatcher().moves() != moves || (!session.is_valid() && session.lost().await == Loss::Lapsed)
 }

@@ -1,8 +1,8 @@
-//! What applications do together: each recipe holds something in the cluster.
+//! Coordination recipes, which are built on claims and sessions.
 //!
 //! - Locks: a [`Lock`] holds a `request`, which the `claimant` turns into a [`LockGuard`].
 //! - Runs that succeed once in a fleet: [`Once`], under a lock.
-//! - Elections: a [`LeaderLatch`] stands in one, an [`Election`] looks at it.
+//! - Elections: a [`LeaderLatch`] is a candidate, and an [`Election`] observes the leader.
 //!
 //! A lock and a latch both claim a name, wait in its `queue`, and have to notice a `revocation`.
 

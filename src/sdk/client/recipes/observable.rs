@@ -3,8 +3,8 @@
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// A slow reader may skip values, but always sees the newest one. Readers wake in the order in
-/// which they began to wait, so that simulations are reproducible.
+/// A shared value with a version. A slow reader may skip values, but always sees the newest one.
+/// Readers wake in the order in which they began to wait, so that simulations are reproducible.
 #[derive(Debug)]
 pub(crate) struct Observable<T> {
     value: Mutex<(u64, T)>,

@@ -1,23 +1,22 @@
-//! Runs that succeed once, whichever machine comes first: the nightly job of a fleet.
+//! Jobs that succeed once across a fleet, on whichever machine comes first, such as a nightly job.
 //!
-//! The name of a run stands for one run alone, `nightly/2026-03-01`. Its callers take turns under
-//! the lock of that name. A key beside the lock, the *mark* `NAME~once`, says how far the run has
-//! come:
+//! Each run has a unique name, such as `nightly/2026-03-01`. Its callers take turns under the lock
+//! of that name. A key beside the lock, the *mark* `NAME~once`, records the run's state:
 //!
-//! | the mark | |
+//! | the mark | meaning |
 //! |---|---|
 //! | is absent | the run never began, or the last attempt failed |
 //! | `running WHO` | an attempt began; if nobody holds the lock, it was interrupted |
 //! | `done WHO` | the run succeeded, and nobody repeats it |
 //!
-//! The mark changes only in transactions that compare the lock's token. So a caller that was
-//! suspended can't change it any more after somebody else has taken over.
+//! The mark changes only in transactions that check the lock's token. So a suspended caller can't
+//! change it after another caller has taken over.
 //!
-//! The caller makes the mark before the work begins, and the mark never grows. So a full state
-//! refuses a run before it begins, and always has room for its end.
+//! The caller writes the mark before the work begins, and the mark never grows. So a cluster whose
+//! state is full refuses a run before it begins, and can always record its end.
 //!
-//! The mark is bound to a session of its own, which nobody renews after the run. So the cluster
-//! removes old marks by its own clock, and no caller ever judges their age.
+//! The mark is bound to a session of its own, which nobody renews after the run. So old marks
+//! expire by the cluster's clock, and no caller has to compare timestamps.
 
 use std::time::Duration;
 
@@ -35,8 +34,8 @@ const MARK_SUFFIX: &[u8] = b"~once";
 /// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
-/// The default time for which the cluster remembers a run. A week covers clocks, time zones and
-/// machines that differ by days.
+/// The default time for which the cluster remembers a run. A week covers machines that call days
+/// late, because of a wrong clock, a time zone or downtime.
 const KEEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// The limit for a session's description.
 const OWNER_BYTES_MAX: usize = 256;
@@ -121,13 +120,13 @@ impl Once {
         Ok(self.client.kv().get(self.mark()).await?.as_ref().and_then(finished))
     }
 
-    /// Begins the run, unless it has succeeded before. `guard` must hold the run's lock alone, and
-    /// until the run is [finished](OnceRun::finish). Tries again as long as the lock's session
-    /// lives.
+    /// Begins the run, unless it has already succeeded. `guard` must hold only the run's lock,
+    /// exclusively, until the run is [finished](OnceRun::finish). Retries as long as the lock's
+    /// session lives.
     ///
     /// # Errors
     /// [`Error::NotHeld`], [`Error::SessionLost`] or [`Error::Unknown`] if the lock was lost
-    /// meanwhile: wait for it again. [`Error::Timeout`] if this `Once` is older than its `keep`
+    /// meanwhile: acquire it again. [`Error::Timeout`] if this `Once` is older than its `keep`
     /// time, so that the mark of a successful run may have expired. Refusals, such as `STATE_FULL`;
     /// the work must not begin then.
     pub async fn begin(&self, guard: &LockGuard) -> Result<OnceTurn> {
@@ -187,8 +186,8 @@ impl Once {
     }
 }
 
-/// A run under way. From [`Once::begin`]. Dropping it gives the run up in the background: the next
-/// caller does the work.
+/// A run in progress. From [`Once::begin`]. Dropping it abandons the run in the background, and the
+/// next caller does the work.
 #[derive(Debug)]
 #[must_use = "the run is given up when this is dropped"]
 pub struct OnceRun {
@@ -208,10 +207,10 @@ impl OnceRun {
     /// # Errors
     /// [`Error::NotHeld`] if the lock was lost before, so that the next caller repeats the work.
     /// [`Error::Unknown`] or [`Error::SessionLost`] if the session ended before the cluster
-    /// answered: if it never heard of the success, the next caller repeats the work.
+    /// answered: if the success wasn't recorded, the next caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
-        // From here on the mark must stay, also if this future is dropped: it may already record
-        // the success.
+        // From here on, keep the mark's session open even if this future is dropped, because the
+        // mark may already record the success.
         #[cfg(madsim)]
         ringfence_probes::plant!(OnceMarkNotKept => return insist(&self.session, &self.written(DONE)).await.map(drop));
         self.memory.leave();
@@ -229,12 +228,12 @@ impl OnceRun {
     /// in the background.
     ///
     /// # Errors
-    /// As [`Session::close`]. The next caller does the work all the same.
+    /// As [`Session::close`]. The next caller still does the work.
     pub async fn give_up(self) -> Result<()> {
         self.memory.close().await
     }
 
-    /// Writes the mark, if the lock is still held.
+    /// Builds the transaction that sets the mark to `state` if the lock is still held.
     fn written(&self, state: &str) -> Txn {
         let value = format!("{state} {}", self.owner);
         let put = Op::put_with(self.once.mark(), value, PutOptions::new().bind(&self.memory));

@@ -1,4 +1,5 @@
-//! Changes a leader's value with a numbered write, so that a delayed retry changes nothing.
+//! Changes a leader's value with a write that has a sequence number, so that a delayed retry
+//! changes nothing.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use crate::{
     session::Session,
 };
 
-/// Before a proclamation is repeated, so that quick failures don't make it spin.
+/// The pause before retrying a proclamation, so that quick failures don't cause a busy loop.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {

@@ -23,11 +23,12 @@ use crate::{
     wire::{Address, HasHeader as _, UnaryRequest, millis},
 };
 
-/// The member ends a bounded wait itself. The client gives up this much later.
+/// The member enforces a wait's time limit. The client gives up by itself only this much later.
 const GRACE: Duration = Duration::from_millis(500);
 /// The longest wait limit that members accept. The client enforces longer limits itself.
 const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// A claim that was seen waiting this recently shows that others hold the lock.
+/// If the claim was seen waiting within this time, a timeout is reported as contention without a
+/// further health check.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent open calls for one wait.
 const OPEN_MAX: usize = 3;
@@ -40,7 +41,7 @@ pub(crate) struct QueueWait<'a> {
     pub(crate) session: &'a Session,
     /// The time that is left.
     pub(crate) bound: Option<Duration>,
-    /// The cluster has just said that the claim waits behind others.
+    /// The cluster has just reported that the claim waits behind others.
     pub(crate) queued: bool,
 }
 
@@ -55,7 +56,7 @@ enum Turn<A> {
     Failed(Error),
     OutOfTime,
     AskAgain,
-    /// An older call reported the grant.
+    /// An older call reported the grant, so the client must ask again; see the module's comment.
     Overtaken,
 }
 
@@ -92,7 +93,8 @@ impl QueueWait<'_> {
                 Turn::Failed(error) => return Err(error),
                 Turn::OutOfTime => {
                     drop(open);
-                    // A member without a leader also reports that the time is over.
+                    // A member without a leader also reports a timeout. So blame contention only if
+                    // the claim was recently seen waiting, or the member passes a health check.
                     let is_recent = self.queued && self.bound.is_some_and(|bound| bound < CONTENTION_AGE_MAX);
                     return Err(self.timed_out(is_recent || dispatcher.in_touch(&address).await, &cause));
                 }
@@ -125,8 +127,8 @@ impl QueueWait<'_> {
         }
     }
 
-    /// Waits for what comes first: an answer, the end of the session, the member falling out of
-    /// touch, the deadline.
+    /// Waits for the first of these: a response, the end of the session, a failed health check of
+    /// the member, or the deadline.
     async fn turn<A>(
         &self,
         open: &mut FuturesUnordered<BoxFuture<'_, EndedCall<A>>>,

@@ -49,8 +49,8 @@ impl LockRequest {
         Ok(())
     }
 
-    /// Whether the request needs the calls for sets. A single lock uses the calls that every
-    /// version knows.
+    /// Whether the request needs the RPCs for lock sets. A single lock uses RPCs that all server
+    /// versions have.
     pub(super) fn is_set(&self) -> bool {
         self.locks.len() != 1
     }
@@ -60,7 +60,7 @@ impl LockRequest {
         self.wait.map(|wait| wait.saturating_sub(began.elapsed()))
     }
 
-    /// The names for a message, such as `a + b`.
+    /// The locks' names for error messages, such as `a + b`.
     pub(super) fn label(&self) -> Bytes {
         match &self.locks[..] {
             [(name, _)] => name.clone(),
@@ -68,7 +68,7 @@ impl LockRequest {
         }
     }
 
-    /// Adds the names to an error.
+    /// Adds the locks' names to an error's message.
     pub(super) fn named(&self, error: Error) -> Error {
         match error {
             Error::Unavailable { message } => unanswered(&self.label(), &message),
@@ -86,14 +86,14 @@ impl LockRequest {
         })
     }
 
-    /// The first attempt at a single lock, without a time limit.
+    /// Builds the first attempt's request for a single lock, without a time limit.
     pub(super) fn single(&self, session_id: SessionId, suffix: &Bytes) -> v1::LockAcquireRequest {
         let v1::LockSetMember { name, mode, permits } = self.members().next().unwrap_or_default();
         let (suffix, value) = (suffix.clone(), self.value.clone());
         v1::LockAcquireRequest { name, session_id, suffix, mode, permits, value, attempt: 1, ..Default::default() }
     }
 
-    /// The first attempt at a set, without a time limit.
+    /// Builds the first attempt's request for a set, without a time limit.
     pub(super) fn set(&self, session_id: SessionId, suffix: &Bytes) -> v1::LockAcquireAllRequest {
         let (locks, suffix, value) = (self.members().collect(), suffix.clone(), self.value.clone());
         v1::LockAcquireAllRequest { session_id, suffix, locks, value, attempt: 1, ..Default::default() }

@@ -1,8 +1,8 @@
 //! Background cleanup: closes dropped sessions, and releases dropped claims.
 //!
-//! A destructor can't wait, and may run outside of the runtime. So it hands the work to a task that
-//! the client started. The task tries through any outage: the cluster's clock stops meanwhile, so a
-//! dead claim would block its lock for a whole TTL afterwards.
+//! A destructor can't wait, and may run outside the runtime. So it hands the work to a task that
+//! the client started. The task keeps retrying during an outage: the cluster's clock stops
+//! meanwhile, so a claim that is left behind would block its lock for a whole TTL afterwards.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -27,7 +27,8 @@ use crate::{
 /// The timeout of one attempt, including its retries. A flush waits for the first attempt.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
-/// How long cleanups outlive their client, so that those for a cluster that is gone don't pile up.
+/// How long cleanups keep retrying after their client was dropped. The limit keeps them from piling
+/// up if the cluster is gone for good.
 const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
 /// Pauses after which the client repeats a release. The request of an abandoned wait may arrive
 /// after the release, on a connection that had stalled.
@@ -40,7 +41,8 @@ pub(crate) enum Cleanup {
         session: SessionId,
         ttl: Duration,
     },
-    /// A session whose request with a claim got no answer. That request may still arrive.
+    /// Closes a session whose opening request, which carried a claim, got no response. That request
+    /// may still arrive, so the close is repeated.
     Abandon {
         session: SessionId,
     },
@@ -49,7 +51,7 @@ pub(crate) enum Cleanup {
         session: SessionId,
         token: Token,
     },
-    /// The claim that a session made, or was about to make, when its wait was given up.
+    /// Withdraws the claim of a cancelled wait, which the cluster may or may not have received yet.
     Withdraw {
         name: Bytes,
         session: SessionId,
@@ -88,20 +90,20 @@ impl Drop for CleanupGuard {
 /// The state that all cleanups of a client share.
 struct Cleaner {
     dispatcher: Arc<Dispatcher>,
-    /// Held by the one cleanup that keeps asking in a long outage. The others wait for it.
+    /// In a long outage, only the cleanup that holds this lock retries. The others wait for it.
     turn: Mutex<()>,
     /// When the last clone of the client was dropped.
     orphaned: OnceLock<Instant>,
 }
 
-/// Delays flushes until it is dropped.
+/// A guard that a cleanup holds during its first attempt. Flushes wait until it is dropped.
 type FirstAttempt = Option<OwnedRwLockReadGuard<()>>;
 
 /// Starts the cleanups from the queue, until the client is gone.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
     let cleaner = Arc::new(Cleaner { dispatcher, turn: Mutex::default(), orphaned: OnceLock::new() });
-    // Each cleanup shares this lock during its first attempt. A flush waits for all of them, and
-    // shares a new lock with later cleanups, so that it doesn't delay them.
+    // Each cleanup holds a read lock during its first attempt. A flush waits for those by taking
+    // the write lock. It first swaps in a new lock, so that it doesn't delay later cleanups.
     let mut running = Arc::new(RwLock::new(()));
     while let Some(cleanup) = queue.recv().await {
         let earlier = matches!(cleanup, Cleanup::Flush(_)).then(|| std::mem::take(&mut running));
@@ -140,9 +142,10 @@ impl Cleaner {
         }
     }
 
-    /// Undoes a request that may still be on its way.
+    /// Sends a cleanup several times, because the request that it undoes may still be in flight.
     async fn repeat<Q: UnaryRequest>(&self, request: Q, mut first: FirstAttempt) {
-        // The cleanup may have overtaken the request. A program that exits can't wait for a pause.
+        // A refusal may mean that the cleanup overtook that request. Repeat it at once, because an
+        // exiting program can't wait for the pauses below.
         if self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
             self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
         }
@@ -153,7 +156,7 @@ impl Cleaner {
         }
     }
 
-    /// Sends the request until the cluster answers. Returns the refusal, if that is the answer.
+    /// Sends the request until the cluster answers. Returns the failure, if there is one.
     async fn insist<Q: UnaryRequest>(&self, request: Q, time: Duration, first: &mut FirstAttempt) -> Option<Failure> {
         let mut failure = self.attempt(request.clone(), time).await;
         if is_unanswered(failure.as_ref()) {

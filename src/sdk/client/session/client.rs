@@ -37,8 +37,8 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// The whole time for a call, its retries included; waits for a lock have their own bound. 10 s
-    /// by default.
+    /// The total time for a call, including its retries; 10 s by default. Waits for a lock have
+    /// their own limit.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
@@ -102,8 +102,7 @@ impl ClientBuilder {
     }
 }
 
-/// A client of one cluster. Cheap to clone: clones share connections and what is known of the
-/// cluster.
+/// A client of one cluster. Cheap to clone: clones share connections and routing state.
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -117,7 +116,7 @@ struct Shared {
     dispatcher: Arc<Dispatcher>,
     cleanups: mpsc::UnboundedSender<Cleanup>,
     orders: mpsc::UnboundedSender<RenewerOrder>,
-    /// The newest feature level that the cluster is known to have. It never goes back.
+    /// The highest feature level that the cluster is known to have. It never decreases.
     level: AtomicU32,
 }
 
@@ -223,9 +222,9 @@ impl Client {
         Err(Error::Refused { reason: "LEVEL_TOO_LOW".to_owned(), message, metadata })
     }
 
-    /// Waits until the client has told the cluster of the sessions, locks and waits that were
-    /// dropped so far. Call it before the program exits, so that they don't stay for their TTL.
-    /// In an outage it takes up to a minute. Cancel safe.
+    /// Waits until the client has sent the releases of all sessions, locks and waits that were
+    /// dropped so far. Call it before the program exits, or they stay until their TTL expires. In
+    /// an outage it takes up to a minute. Cancel safe.
     pub async fn flush(&self) {
         let (done, mut flushed) = mpsc::unbounded_channel();
         drop(self.clean_up_later(Cleanup::Flush(done)));

@@ -140,17 +140,17 @@ pub(super) fn not_opened(failure: Failure) -> Error {
 }
 
 impl Session {
-    /// Its id. A client that knows it can act for the session.
+    /// The session's id. Any client that knows it can act for the session.
     pub fn id(&self) -> SessionId {
         self.inner.lease.id
     }
 
-    /// Its TTL.
+    /// The session's TTL.
     pub fn ttl(&self) -> Duration {
         self.inner.lease.ttl
     }
 
-    /// The client it was opened with.
+    /// The client that opened the session.
     pub fn client(&self) -> &Client {
         &self.inner.client
     }
@@ -171,7 +171,7 @@ impl Session {
 
     /// Renews the session now, and waits until the renewal is acknowledged: [`Session::remaining`]
     /// is then nearly a whole TTL. Sessions renew themselves; call this before long work, to start
-    /// with a full lease, or to know that the cluster is there.
+    /// with a full lease, or to check that the cluster is reachable.
     ///
     /// A renewal takes one round through the log. With many sessions, members gather renewals for
     /// up to a tenth of the shortest TTL, half a second at most. Tries again until the session is
@@ -200,8 +200,8 @@ impl Session {
     }
 
     /// Closes the session, which deletes its keys and claims. Closing again does nothing. For this
-    /// client the session ends with the call, whatever the result. If the cluster is unreachable,
-    /// the client retries in the background; at worst the session expires.
+    /// client the session ends as soon as this is called, even if it fails. If the cluster is
+    /// unreachable, the client retries in the background; at worst the session expires.
     ///
     /// # Errors
     /// [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be
@@ -309,7 +309,7 @@ impl Drop for Inner {
     }
 }
 
-/// This program, its process and, on Linux, its host.
+/// Describes this program by its name, its process id and, on Linux, its host.
 #[cfg(not(madsim))]
 fn default_owner() -> String {
     let program = std::env::args_os().next().unwrap_or_default();

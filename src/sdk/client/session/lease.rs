@@ -65,12 +65,13 @@ pub(crate) struct Lease {
 struct State {
     until: Moment,
     over: Option<Loss>,
-    /// When renewals stop. A lease that ends earlier loses its limit, so the first cause stays.
+    /// When renewals stop because of `max_hold`. It is cleared if the lease ends earlier, so that
+    /// the earlier cause is the one reported.
     limit: Option<Moment>,
 }
 
 impl Lease {
-    /// A session that was opened by a request sent at `sent`.
+    /// Creates the lease of a session whose opening request was sent at `sent`.
     pub(crate) fn new(id: SessionId, ttl: Duration, sent: Moment) -> Self {
         let state = State { until: lease_end(sent, ttl), over: None, limit: None };
         Self { id, ttl, state: Mutex::new(state), ended: Notify::new() }
@@ -83,15 +84,16 @@ impl Lease {
         state.limit = state.over.is_none().then_some(limit);
     }
 
-    /// Lets the renewals go on, unless they have already stopped.
+    /// Removes the limit on renewals, unless it has already been reached.
     pub(crate) fn lift_limit(&self) {
         self.state.lock().limit.take_if(|limit| !limit.left(Moment::now()).is_zero());
     }
 
-    /// How long the renewals go on, if they are limited.
+    /// The time until renewals stop, if they have a limit.
     pub(crate) fn until_limit(&self) -> Option<Duration> {
         self.state.lock().limit?;
-        // A lease that has lapsed unnoticed may lose its limit here.
+        // Called for its side effect: it notices a lapsed lease, and clears a limit that lies after
+        // the lapse.
         self.remaining();
         self.state.lock().limit.map(|limit| limit.left(Moment::now()))
     }
@@ -108,7 +110,8 @@ impl Lease {
             tokio::select! {
                 biased;
                 _ = self.lost() => {}
-                // Timers stand still while the machine is suspended, so the loop reads the clocks.
+                // Timers stop while the machine is suspended, so wake at least once per TTL to
+                // check the clocks.
                 () = tokio::time::sleep(left.min(self.ttl)) => {}
             }
         }
@@ -157,7 +160,7 @@ impl Lease {
 
     /// Ends the lease. Returns false if it had already ended.
     pub(crate) fn end(&self, how: Loss) -> bool {
-        // A lease that ran out unnoticed counts as lapsed, whatever `how` says.
+        // Check for a lapse first: a lease that ran out unnoticed ends as `Lapsed`, not with `how`.
         self.remaining();
         self.lift_limit();
         let first = {
@@ -261,7 +264,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_first_of_the_limit_and_the_end_stays_the_cause() {
+    async fn the_earlier_of_the_hold_limit_and_the_leases_end_is_reported() {
         let [limited, lapsed, closed] = [TTL / 2, TTL * 2, TTL / 2].map(|limit| {
             let lease = lease();
             lease.limit_renewals(limit);
@@ -277,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspended_machine_loses_the_time_that_the_other_clock_counted() {
+    fn time_spent_suspended_counts_against_the_lease() {
         let sent = Moment { instant: Instant::now(), since_boot: Duration::from_secs(100) };
         let woken = Moment { since_boot: Duration::from_secs(200), ..sent };
         let lease = Lease::new(1, TTL, sent);

@@ -24,7 +24,7 @@ pub(crate) enum FirstClaims {
     Set(v1::LockAcquireAllRequest),
 }
 
-/// The answer of either call that opens a session.
+/// The response of either RPC that opens a session.
 struct Opened {
     header: Option<v1::ResponseHeader>,
     session: SessionId,
@@ -42,16 +42,17 @@ impl Client {
     /// Opens a session within `left`, and makes its first claims in the same log entry. Returns no
     /// claims after a retry, or if the member is too old for this: the caller then claims as usual.
     ///
-    /// Only the first attempt carries the claims, under an id that is drawn here. If that attempt
-    /// fails, the client closes its session and never uses it. So a lost answer doesn't block the
-    /// lock, and a late withdrawal can't hit a claim that the caller holds.
+    /// Only the first attempt carries the claims, under a session id that the client picks at
+    /// random. If that attempt fails, the client closes its session and never uses it. So a lost
+    /// answer doesn't block the lock, and a late withdrawal can't hit a claim that the caller
+    /// holds.
     pub(crate) async fn open_session_with_claims(
         &self,
         options: &SessionOptions,
         first: FirstClaims,
         left: Option<Duration>,
     ) -> Result<(Session, Vec<v1::Claim>)> {
-        // Sixteen hex digits and no sign bit, like the ids that members draw.
+        // A random id with sixteen hex digits and no sign bit, like the ids that members pick.
         let session = (random_number() >> 1) | (1 << 60);
         let mut unanswered = self.clean_up_later(Cleanup::Abandon { session });
         let plan = self.write("open session", Safety::Idempotent).within(left);
@@ -76,7 +77,8 @@ impl Client {
         if !retried.into_inner() {
             unanswered.disarm();
         } else if first.only_if_free() {
-            // The caller won't wait, so the first attempt's claims must be gone before it tries.
+            // The caller won't queue, so a claim of the first attempt would make the lock look
+            // held. Close that attempt's session first.
             let plan = self.write("close session", Safety::Idempotent).about(session, 0);
             let _ = self.call(plan, v1::SessionCloseRequest { session_id: session }).await;
         }
@@ -93,7 +95,7 @@ impl FirstClaims {
     }
 }
 
-/// Makes one attempt. Without claims, the member draws the session's id.
+/// Makes one attempt to open the session. Without claims, the member picks the session's id.
 async fn open(
     Attempt { member, timeout, .. }: Attempt,
     request: v1::SessionOpenRequest,

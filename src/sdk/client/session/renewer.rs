@@ -57,7 +57,7 @@ struct Pending {
     sent: Moment,
     answer_by: Instant,
     ids: Vec<SessionId>,
-    /// The callers that wait for it, with their sessions.
+    /// The callers that wait for this message's acknowledgement, with their sessions.
     waiting: Vec<(SessionId, oneshot::Sender<()>)>,
 }
 
@@ -131,7 +131,8 @@ impl Renewer {
         }
     }
 
-    /// The member for the next renewal; `None` after a pause, when all were tried in this round.
+    /// Picks the member for the next renewal. If all were tried in this round, it backs off and
+    /// returns `None`.
     async fn next_member(&mut self) -> Option<Address> {
         let next = self.dispatcher.pick(Toward::Leader, &self.tried);
         if next.is_none() {
@@ -269,8 +270,8 @@ impl Renewer {
         self.leases.values().map(|entry| entry.due).min()
     }
 
-    /// The next renewal, unless the stream is full, or the next overdue answer; `None` if there is
-    /// nothing to renew.
+    /// Returns when to wake next: at the next response deadline or, unless the stream is full, at
+    /// the next renewal. Returns `None` if there is nothing to renew.
     fn next_wake(&self, full: bool) -> Option<Instant> {
         let overdue = self.pending.values().map(|pending| pending.answer_by).min();
         let due = self.next_due()?;
@@ -341,8 +342,9 @@ impl Renewer {
         }
     }
 
-    /// Stops renewing sessions that are over or at their limit. One that has lapsed here may be
-    /// alive in the cluster, so it is closed there to free its locks at once.
+    /// Stops renewing sessions that have ended or reached their hold limit. A session whose lease
+    /// lapsed in the client may still be alive in the cluster, so this closes it to free its locks
+    /// at once.
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
         self.leases.retain(|id, entry| {

@@ -50,7 +50,8 @@ impl Credentials {
         value.as_ref().and_then(|value| value.to_str().ok()).is_some_and(|value| value.starts_with(OF_A_MACHINE))
     }
 
-    /// The value of `authorization` now. A file that can't be read leaves it as it was.
+    /// Returns the current value of the `authorization` header. If the token file can't be read,
+    /// the previous value stays.
     pub(super) fn authorization(&self) -> Option<MetadataValue<Ascii>> {
         let mut current = self.current.lock();
         if let Some(file) = &self.file

@@ -1,4 +1,4 @@
-//! The header of responses, by which a client follows the cluster.
+//! The response header, which identifies the cluster and carries its term and revision.
 
 use ringfence_proto::v1;
 

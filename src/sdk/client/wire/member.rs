@@ -1,9 +1,9 @@
 //! All connections to one member.
 //!
-//! Short calls share one connection. Calls that stay open (watches, observers, waits) have
-//! connections of their own, a bounded number on each: a server bounds the streams of a connection,
-//! and a stream that isn't read takes a part of its connection's window. So neither can keep a
-//! short call or a renewal waiting.
+//! Short calls share one connection. Calls that stay open (watches, observers, waits) use separate
+//! connections, with a limited number on each. A server limits the streams per connection, and an
+//! unread stream uses up part of its connection's flow-control window. The separation keeps both
+//! limits from delaying a short call or a renewal.
 
 use std::{sync::Arc, time::Duration};
 
@@ -103,7 +103,8 @@ impl Member {
         asked.boxed()
     }
 
-    /// Makes a call that may wait for long, on a link while there is room for it.
+    /// Makes a call that may stay open for a long time. Uses the link while it has capacity, and
+    /// gRPC otherwise.
     pub(crate) async fn wait<Q: UnaryRequest>(
         &self,
         request: Q,

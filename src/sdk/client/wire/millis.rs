@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Rounds up to whole milliseconds, so that a short time never becomes zero. Timeouts that differ
-/// only by microseconds also get the same header, which HTTP/2 sends and stores once.
+/// only by microseconds then also share a header value, which HTTP/2 can compress.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! All calls with one answer: which method of gRPC each is, and whether it may go on a link.
+//! The table of unary calls: the gRPC method of each, and whether it may be sent on a link.
 
 use std::future::Future;
 
@@ -12,11 +12,11 @@ use tonic::{Code, Request, Response, Status};
 
 use super::{dial::Channel, header::HasHeader};
 
-/// Bytes of one answer. A server cuts ranges at 3 MiB; an event with its previous version, or a
-/// transaction, can be larger.
+/// Maximum size of one response. A server truncates ranges at 3 MiB, but a transaction, or an event
+/// with its previous version, can be larger.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
-/// What a member says to a call that stays open. Dropping it ends the call.
+/// The responses of a streaming call. Dropping the stream ends the call.
 pub(crate) type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
 /// A request that has one answer.
@@ -28,19 +28,23 @@ pub(crate) trait UnaryRequest: Clone + Send + Sync + 'static {
         request: Request<Self>,
     ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
 
-    /// As a call on a link. `None` if it is made over gRPC alone.
+    /// Converts the request to a call on a link. Returns `None` if it must use gRPC.
     fn on_link(&self) -> Option<Call> {
         None
     }
 
-    /// What a link answered. `None` if that answers another call.
+    /// Extracts the response from a link's answer. Returns `None` if the answer is of another
+    /// call's type.
     fn from_link(_answer: Answer) -> Option<Self::Answer> {
         None
     }
 }
 
-/// `Client.method(Request) -> Response;`, with `[Call -> Answer]` if it may go on a link, and `if`
-/// only where that function says so. `since` names the first version whose members know the call.
+/// Implements `UnaryRequest` for each line `Client.method(Request) -> Response;`.
+///
+/// - `since "x"` names the first server version that has the call.
+/// - `[Call -> Answer]` allows the call on a link.
+/// - `[Call -> Answer if check]` allows only the requests for which `check` returns true.
 macro_rules! unary {
     ($($client:ident.$method:ident($request:ident) -> $response:ident $(since $version:literal)?
         $([$call:ident -> $answer:ident $(if $fits:ident)?])?;)*) => {
@@ -114,7 +118,7 @@ unary! {
     ClusterClient.transfer_leader(ClusterTransferLeaderRequest) -> ClusterTransferLeaderResponse;
 }
 
-/// Says which version a call needs, if the member doesn't know it.
+/// Replaces an `Unimplemented` status with one that names the server version that the call needs.
 fn name_version(status: Status, version: &str) -> Status {
     if status.code() != Code::Unimplemented {
         return status;
@@ -122,7 +126,8 @@ fn name_version(status: Status, version: &str) -> Status {
     Status::unimplemented(format!("this call needs version {version}, but a member is older; upgrade all members"))
 }
 
-/// A range of few keys. Of more, the member says itself whether they are too many.
+/// Whether a read returns few enough keys to try it on a link. If the response is still too large,
+/// the member redirects the call to gRPC.
 fn is_short(range: &v1::RangeRequest) -> bool {
     const FEW: u32 = 100;
     let one = range.range_end.is_empty() && !range.prefix && !range.from_key && !range.children;

@@ -13,7 +13,7 @@ use tonic::{Code, Request, Status, transport::Endpoint};
 
 use super::{address::Address, credentials::Credentials, traces::Traces};
 
-/// There is no TLS in the simulated world, and so there are no options for it.
+/// The simulation has no TLS, so this type has no values.
 #[derive(Clone, Debug)]
 pub enum TlsOptions {}
 
@@ -56,7 +56,8 @@ impl Dialer {
     }
 }
 
-/// Accompanies a request, and tells the member when the caller stops waiting for the answer.
+/// Attached to a request, to tell the simulated member when the caller stops waiting for the
+/// response.
 pub(crate) struct Caller(Line);
 
 impl Caller {
@@ -80,7 +81,7 @@ where
     waiting.waits_for(pass("call", server, false, lost, call)).await
 }
 
-/// Makes a call that may wait for long.
+/// Makes a call that may stay open for a long time.
 pub(crate) async fn wait<T, F>(to: &Address, call: impl FnOnce(Caller) -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,
@@ -94,7 +95,8 @@ pub(crate) fn took(link: bool, [on_link, over_grpc]: [&'static str; 2]) {
     ringfence_probes::hit(if link { on_link } else { over_grpc });
 }
 
-/// The simulated transport's errors have no source, so this matches their two messages.
+/// Whether no connection could be made. The simulated transport's errors have no source, so this
+/// matches their messages.
 pub(super) fn is_unconnected(status: &Status) -> bool {
     status.code() == Code::Unavailable && matches!(status.message(), "connection refused" | "transport error")
 }

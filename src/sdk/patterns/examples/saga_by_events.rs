@@ -76,7 +76,7 @@ async fn main() -> Result<(), Error> {
         let order = format!("order-{number}");
         let placed = Event::new("Placed", json!({ "amount": amount, "price": price, "to": to }));
         match shop.append(&order, Expected::New, [placed]).await {
-            // A conflict means that an earlier run has placed it.
+            // A conflict means that an earlier run of this program has placed the order.
             Ok(_) | Err(Error::Conflict { .. }) => println!("{order}: {}", course(&shop, &order).await?),
             Err(error) => return Err(error),
         }

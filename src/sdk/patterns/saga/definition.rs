@@ -1,4 +1,4 @@
-//! The application's list of steps.
+//! The builder with which an application defines a saga's steps.
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -17,10 +17,11 @@ use super::{
 };
 use crate::error::Result;
 
-/// Runs a step or an undo on raw JSON. Fails at once if that doesn't fit the application's type.
+/// Runs a step or an undo on raw JSON. Fails at once if the JSON doesn't decode to the
+/// application's type.
 type Call<C> = Box<dyn Fn(Arc<C>, Step, &RawValue) -> serde_json::Result<Attempt> + Send + Sync>;
 
-/// A step that waits has neither.
+/// A step's function and its undo. A step that only waits has neither.
 struct Calls<C> {
     run: Option<Call<C>>,
     undo: Option<Call<C>>,
@@ -29,7 +30,7 @@ struct Calls<C> {
 /// A list of steps over data of type `D`. Steps reach their services through a context `C`.
 ///
 /// A step may be called again after it had its effect: pass [`Step::key`] to the service, and let
-/// the service remember it.
+/// the service deduplicate by it.
 #[must_use = "a saga does nothing before `work` or `start`"]
 pub struct Saga<C, D> {
     settings: Settings,
@@ -63,7 +64,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
     ///
     /// Each step and undo gets `{"input": …, "results": {"STEP": …}}`, and a step returns only its
     /// own result. So `D` must take any JSON, as `serde_json::Value` does. Ended runs are kept for
-    /// seven days. A version can't change between this and [`Saga::define`].
+    /// seven days. One version can't be defined both with this and with [`Saga::define`].
     pub fn with_results(name: impl Into<String>, version: u32) -> Self {
         let mut saga = Self::define(name, version).room(256).keep_for(Duration::from_secs(7 * 24 * 3600));
         saga.settings.has_results = true;
@@ -132,28 +133,32 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
-    /// The time for one attempt of the step that was added last, and of its undo. Before the first
-    /// step, it sets the time for all. A slower attempt is dropped and retried. 60 s by default.
+    /// Sets the timeout of one attempt of the step that was added last, and of its undo. If called
+    /// before the first step, it sets the default for all steps. A slower attempt is dropped and
+    /// retried. 60 s by default.
     pub fn within(mut self, time: Duration) -> Self {
         *self.settings.steps.last_mut().map_or(&mut self.settings.within, |step| &mut step.within) = time;
         self
     }
 
-    /// The time for all attempts of the step that was added last, after which the run is undone.
-    /// Before the first step, it sets the time for each. It needs [`Saga::with_results`].
+    /// Limits the time for all attempts of the step that was added last; then the run is undone. If
+    /// called before the first step, it sets the default for all steps. It needs
+    /// [`Saga::with_results`].
     pub fn deadline(mut self, time: Duration) -> Self {
         *self.settings.steps.last_mut().map_or(&mut self.settings.deadline, |step| &mut step.deadline) = Some(time);
         self
     }
 
-    /// How many bytes of JSON the steps may add to the input. 1024 by default. A saga with results
-    /// only reserves this much, 256 by default, and takes more while the state has space.
+    /// How many bytes of JSON the steps may add to the input. 1024 by default. For a saga with
+    /// results this is only the reserved space, 256 by default, and records grow beyond it while
+    /// the cluster's state isn't full.
     pub fn room(mut self, bytes: usize) -> Self {
         self.settings.room = bytes;
         self
     }
 
-    /// How long the runs of a dead worker wait for another. 10 s by default.
+    /// How long the runs of a dead worker wait until another worker takes them over. 10 s by
+    /// default.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.session = self.settings.session.ttl(ttl);
         self

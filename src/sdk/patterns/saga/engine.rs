@@ -23,13 +23,16 @@ use super::{
 };
 use crate::error::{Error, Result};
 
-/// The pause after a failed call to the cluster, and between checks of the other versions.
+/// The pause after a failed call to the cluster, and between checks for workers of newer versions.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// Lasting trouble is logged this often, and counts as over after twice this time without it.
+/// A persistent error is logged this often, and counts as resolved after twice this time without a
+/// recurrence.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(10);
-/// New runs that are taken at a time. Begun runs wait for a slot behind no more than these.
+/// How many new runs a worker admits at a time. So a started run never queues for a slot behind
+/// more than this many new ones.
 const ADMISSIONS: usize = 32;
-/// Shares whose records are read at a time, which bounds the memory for many waiting runs.
+/// How many shares load their records at a time. This limits memory use when there are many waiting
+/// runs.
 const LOADS: usize = 8;
 
 pub(super) struct Engine {
@@ -43,7 +46,7 @@ pub(super) struct Engine {
     pub(super) inbox: Inbox,
     /// Becomes true when the worker is asked to stop.
     pub(super) stopping: watch::Sender<bool>,
-    /// The error for a missing right.
+    /// Set when the cluster refuses the worker for lack of permission.
     pub(super) denied: watch::Sender<Option<Error>>,
     tallies: Vec<Tally>,
     is_newest: AtomicBool,
@@ -58,7 +61,7 @@ pub(super) struct Tally {
     pub(super) stuck: Mutex<BTreeMap<String, Stuck>>,
 }
 
-/// Counts as a call under way until it is dropped.
+/// A guard that counts as one call in flight until it is dropped.
 pub(super) struct Busy<'a>(&'a Tally);
 
 impl Tally {
@@ -100,7 +103,8 @@ impl Engine {
         }
     }
 
-    /// Only the highest living version takes new runs, so that older ones can drain.
+    /// Whether no live worker has a higher version. Only the highest version takes new runs, so
+    /// that older ones can drain.
     pub(super) fn is_newest(&self) -> bool {
         self.is_newest.load(Ordering::Relaxed)
     }
@@ -115,8 +119,9 @@ impl Engine {
         &self.tallies[share as usize]
     }
 
-    /// The calls that a move of the share has to wait for, or `None` if the share should stay. Its
-    /// other runs would wait as well, which pays only if they wait for a slot here anyway.
+    /// Returns the number of calls that a move of the share would wait for, or `None` if the share
+    /// should stay. The share's other runs pause during that wait, so a busy share moves only if
+    /// this worker has no free slot for them anyway.
     pub(super) fn cost_of_move(&self, share: u32) -> Option<usize> {
         let calls = self.tally(share).calls.load(Ordering::Relaxed);
         (calls == 0 || self.slots.available_permits() == 0).then_some(calls)
@@ -138,7 +143,7 @@ impl Engine {
         }
     }
 
-    /// Notes a failed call to the cluster.
+    /// Records and logs a failed call to the cluster.
     pub(super) fn report(&self, error: Error) {
         if matches!(&error, Error::Client(error) if matches!(error.kind(), "FORBIDDEN" | "UNIDENTIFIED")) {
             self.denied.send_replace(Some(error.clone()));

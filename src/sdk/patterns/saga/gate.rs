@@ -1,5 +1,5 @@
-//! Keeps the step of a run that may kill its worker apart from other steps, so that a crash is
-//! blamed on the right run.
+//! Runs the step of a *suspect* alone, so that a crash is blamed on the right run. A suspect is a
+//! run whose workers have died several times without progress.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-/// Suspects and other runs wait this long for each other at most, because a step may hang.
+/// The longest that suspects and other runs wait for each other, because a step may hang.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -17,7 +17,7 @@ pub(super) struct Gate {
     all: RwLock<()>,
 }
 
-/// Held from before a step until its result is stored.
+/// A guard that a driver holds from before a step until its result is stored.
 #[derive(Default)]
 pub(super) struct Pass<'a> {
     _together: Option<RwLockReadGuard<'a, ()>>,

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Enough to do and undo 64 steps, with some failures. Each write of the record repeats them all.
+/// Maximum number of history entries: enough to do and undo 64 steps, with some failures. Each
+/// write of the record contains all of them.
 const ENTRIES_MAX: usize = 200;
 pub(super) const SKIPPED: &str = "skipped";
 
@@ -11,7 +12,8 @@ pub(super) const SKIPPED: &str = "skipped";
 #[serde(default)]
 #[non_exhaustive]
 pub struct HistoryEntry {
-    /// The worker's wall clock, in milliseconds since 1970. For repeats, that of the last one.
+    /// The worker's wall clock, in milliseconds since 1970. For a repeated event, the time of its
+    /// last occurrence.
     pub ms: u64,
     /// The name of the step.
     pub step: String,
@@ -23,7 +25,7 @@ pub struct HistoryEntry {
     /// The error or the reason.
     #[serde(skip_serializing_if = "is_default")]
     pub why: Option<String>,
-    /// How often the event was repeated directly after its first time.
+    /// How many more times the event occurred in a row.
     #[serde(skip_serializing_if = "is_default")]
     pub repeats: u32,
 }
@@ -32,7 +34,8 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Appends an entry, or counts it as a repeat. Returns the number of entries that had to go.
+/// Appends an entry, or counts it as a repeat of the last one. Returns the number of old entries
+/// that were dropped.
 pub(super) fn append(history: &mut Vec<HistoryEntry>, entry: HistoryEntry) -> u32 {
     match history.last_mut() {
         Some(last) if (&last.step, last.undo, &last.event) == (&entry.step, entry.undo, &entry.event) => {
@@ -43,7 +46,8 @@ pub(super) fn append(history: &mut Vec<HistoryEntry>, entry: HistoryEntry) -> u3
     u32::from(history.len() > ENTRIES_MAX && forget_one(history).is_some())
 }
 
-/// Removes the oldest entry. Skips go last, because nothing else tells them from a success.
+/// Removes the oldest entry. Entries for skipped steps are removed last, because without them a
+/// skipped step looks like a successful one.
 pub(super) fn forget_one(history: &mut Vec<HistoryEntry>) -> Option<HistoryEntry> {
     let oldest = history.iter().position(|entry| entry.event != SKIPPED).unwrap_or(0);
     (!history.is_empty()).then(|| history.remove(oldest))

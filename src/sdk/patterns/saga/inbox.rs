@@ -1,7 +1,7 @@
-//! The requests under `new/`, `ask/` and `signal/`, sorted by share.
+//! The requests under `new/`, `ask/` and `signal/`, grouped by share.
 //!
-//! The inbox only says when to look. It may be out of date, so every write that handles a request
-//! compares the request's revision.
+//! The inbox is a cache that tells drivers when to act. It may be stale, so every write that
+//! handles a request compares the request's revision.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -39,7 +39,7 @@ pub(super) struct Inbox {
 /// The requests for one share.
 #[derive(Default)]
 pub(super) struct Tray {
-    /// For each kind, by id. Signals are listed as `ID/NAME`.
+    /// One map for each `Kind`, keyed by the run's id. Signals are keyed by `ID/NAME`.
     requests: Mutex<[BTreeMap<String, KeyValue>; 3]>,
     /// The ids whose requests the share's task hasn't seen yet.
     unseen: Mutex<BTreeSet<String>>,
@@ -55,7 +55,7 @@ impl Inbox {
         &self.trays[share as usize]
     }
 
-    /// Fills the trays until the watch fails.
+    /// Watches the requests of one kind and delivers them to the trays, until the watch fails.
     pub(super) async fn follow(&self, client: &Client, kind: Kind, prefix: &str) -> Result<Infallible> {
         let deliver = |event: EventKind, kv: &KeyValue| {
             if let Some(entry) = id_in(kv, prefix) {
@@ -69,7 +69,8 @@ impl Inbox {
         let mut watcher = match client.watch(WatchOptions::prefix(prefix).snapshot()).await {
             Ok(watcher) => watcher,
             Err(error) => {
-                // A worker that is over its quota of watches must not hold up its shares for good.
+                // Poll instead, so that the worker's shares make progress even if it is over its
+                // quota of watches.
                 read_all(client, prefix).await?.iter().for_each(|kv| deliver(EventKind::Put, kv));
                 return Err(error.into());
             }
@@ -98,7 +99,8 @@ impl Tray {
             self.arrival.notify_one();
         } else {
             self.requests.lock()[kind as usize].remove(entry);
-            // Held during the check, so that a request which arrives meanwhile stays unseen.
+            // Hold this lock during the check, or the id of a request that arrives meanwhile could
+            // be removed from `unseen`.
             let mut unseen = self.unseen.lock();
             if !self.has(id) && !self.has_signals(id) {
                 unseen.remove(id);
@@ -121,7 +123,7 @@ impl Tray {
     }
 
     pub(super) fn has_signals(&self, id: &str) -> bool {
-        // `0` is the character after the slash.
+        // The range covers all keys that start with `ID/`, because `0` follows `/` in ASCII.
         self.requests.lock()[Kind::Signal as usize].range(format!("{id}/")..format!("{id}0")).next().is_some()
     }
 
@@ -135,12 +137,13 @@ impl Tray {
         by_age.into_iter().map(|(_, id)| id.to_owned()).collect()
     }
 
-    /// As [`Tray::settle`], for a signal.
+    /// Forgets a signal that is no longer stored, like [`Tray::settle`].
     pub(super) fn settle_signal(&self, id: &str, name: &str, signal: &KeyValue) {
         self.settle(Kind::Signal, &format!("{id}/{name}"), signal);
     }
 
-    /// Forgets a request that is no longer stored, without waiting for the watch to say so.
+    /// Forgets a request that is no longer stored, without waiting for the watch to report its
+    /// deletion.
     pub(super) fn settle(&self, kind: Kind, id: &str, request: &KeyValue) {
         let requests = &mut self.requests.lock()[kind as usize];
         if requests.get(id).is_some_and(|known| known.mod_revision == request.mod_revision) {

@@ -18,37 +18,38 @@ use crate::names::check_id;
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct RunInfo {
-    /// Its id.
+    /// The run's id.
     pub id: String,
-    /// Where it is.
+    /// The run's state.
     pub state: RunState,
-    /// The version of the worker that took it.
+    /// The version of the worker that took the run.
     pub version: Option<u32>,
-    /// The names of its steps; empty while it waits.
+    /// The names of the run's steps; empty until a worker has taken it.
     pub steps: Vec<String>,
     /// The index of the step that is being done or undone; the number of steps once all are done.
     pub at: usize,
-    /// The name of that step, while the run is open.
+    /// The name of the current step, while the run is open.
     pub step: Option<String>,
     /// Failed attempts in a row.
     pub failures: u32,
     /// The last failure, or why the run is stuck or waits.
     pub error: Option<String>,
-    /// Set if the run needs a person.
+    /// Set if the run needs an operator.
     pub stuck: Option<Stuck>,
-    /// Why it is undone.
+    /// Why the run is being undone, or was undone.
     pub refused: Option<Refusal>,
-    /// Its data, if that is readable. In a saga with results: `input` and `results`.
+    /// The run's data, if it is readable. In a saga with results, it has the fields `input` and
+    /// `results`.
     pub data: Option<Box<RawValue>>,
-    /// The id of its trace.
+    /// The id of the run's trace.
     pub trace: Option<String>,
-    /// The leader's wall clock at its start, in milliseconds since 1970.
+    /// The leader's wall clock at the run's start, in milliseconds since 1970.
     pub started_ms: u64,
-    /// The leader's wall clock at its last change.
+    /// The leader's wall clock at the run's last change.
     pub changed_ms: u64,
-    /// Set while it waits for a time, a signal or a service.
+    /// Set while the run waits for a time, a signal or a service.
     pub wait: Option<Wait>,
-    /// Its events, oldest first.
+    /// The run's events, oldest first.
     pub history: Vec<HistoryEntry>,
     /// The number of events that no longer fit into `history`.
     pub forgotten: u32,
@@ -76,7 +77,8 @@ impl RunInfo {
         }
     }
 
-    /// `signals` are the stored signals of the saga, or at least of this run, as `ID/NAME`.
+    /// Describes an open run. `signals` lists the stored signals as `ID/NAME`, and must include
+    /// this run's.
     pub(super) fn open(
         kv: &KeyValue,
         prefix: &str,

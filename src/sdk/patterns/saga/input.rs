@@ -3,13 +3,13 @@
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-/// Each step writes the data again, and every member keeps it in memory.
+/// Maximum size of a run's data. Each step rewrites the data, and every member keeps it in memory.
 pub(super) const DATA_BYTES_MAX: usize = 64 << 10;
 
 /// A run's data. It stays text, so that numbers and the order of fields pass unchanged.
 pub(super) type Data = Box<RawValue>;
 
-/// Reads JSON in any encoding that an editor or a shell saves. No text at all means `null`.
+/// Parses JSON in any encoding that an editor or a shell may produce. Empty input means `null`.
 pub(super) fn parse(bytes: &[u8]) -> Result<Data, String> {
     let text = ringfence_input::text(bytes).map_err(|why| format!("the input is not text: {why}"))?;
     let text = text.trim();
@@ -24,7 +24,8 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Data, String> {
     Ok(data)
 }
 
-/// Removes the layout, so that a record is one line and indentation takes none of its room.
+/// Removes whitespace outside strings, so that a record is one line and indentation uses none of
+/// its space.
 pub(super) fn compact(data: Data) -> Data {
     let (mut text, mut in_string, mut is_escaped) = (data.get().to_owned(), false, false);
     text.retain(|letter| {
@@ -42,7 +43,8 @@ pub(super) fn check_size(json: &str) -> Result<(), String> {
     }
 }
 
-/// The field by which an input names the trace of the request that started the run.
+/// Returns the input's field `traceparent`, which links the run to the trace of the request that
+/// started it.
 pub(super) fn traceparent_in(data: &RawValue) -> Option<String> {
     #[derive(Deserialize)]
     struct Traced {
@@ -56,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_layout_is_lost() {
+    fn parsing_removes_only_whitespace() {
         let saved = ["\u{feff}{", r#"  "z \" \\" : [ 123456789012345678901234567890, 1.50 ],"#, r#"  "a": " ""#, "}"];
         let data = parse(saved.join("\r\n").as_bytes()).unwrap();
         assert_eq!(data.get(), r#"{"z \" \\":[123456789012345678901234567890,1.50],"a":" "}"#);

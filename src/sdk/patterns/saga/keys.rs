@@ -9,7 +9,8 @@ use crate::{
     shards::{self, share_of},
 };
 
-/// The same for all sagas and versions, because the share is a part of a run's key.
+/// The number of shares. It is the same for all sagas and versions, because a run's key contains
+/// its share's number.
 pub(super) const SHARES: u32 = 64;
 
 pub(super) fn share_of_run(id: &str) -> u32 {
@@ -62,12 +63,12 @@ impl Keys {
         self.signals(id) + name
     }
 
-    /// Exists if the version has format 2.
+    /// The key that marks a version as having format 2.
     pub(super) fn format(&self, version: u32) -> String {
         format!("{}~saga/format/v{version}", self.name)
     }
 
-    /// Exists if the share's last owner has handed it over in order.
+    /// The key that marks a clean hand-over by the share's previous owner.
     pub(super) fn left(&self, version: u32, share: u32) -> String {
         format!("{}~saga/left/v{version}/{share:02}", self.name)
     }
@@ -76,7 +77,7 @@ impl Keys {
         shards::Keys::of(&format!("{}~saga/v{version}", self.name))
     }
 
-    /// Counts the living workers of each version.
+    /// Counts the live workers of each version.
     pub(super) async fn workers(&self, client: &Client) -> Result<BTreeMap<u32, usize>> {
         let prefix = format!("{}~saga/v", self.name);
         let member = |kv: &KeyValue| {
@@ -92,13 +93,14 @@ impl Keys {
     }
 }
 
-/// The rest of a key behind a prefix. `None` if it isn't text, or is so long that the run's other
-/// keys might exceed the limit for keys.
+/// Returns the part of a key after `prefix`. Returns `None` if that isn't UTF-8, or is so long that
+/// the run's other keys might exceed the size limit.
 pub(super) fn id_in<'a>(kv: &'a KeyValue, prefix: &str) -> Option<&'a str> {
     str::from_utf8(kv.key.get(prefix.len()..)?).ok().filter(|id| id.len() <= 2048)
 }
 
-/// The first key after all that have this prefix, which ends with an ASCII character.
+/// Returns the first key after all keys with this prefix. The prefix must end with an ASCII
+/// character.
 pub(super) fn end_of(prefix: &str) -> Vec<u8> {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
@@ -107,7 +109,7 @@ pub(super) fn end_of(prefix: &str) -> Vec<u8> {
     end
 }
 
-/// Reads a prefix that ends with an ASCII character, page by page.
+/// Reads all keys with this prefix, page by page. The prefix must end with an ASCII character.
 pub(super) async fn read_all(client: &Client, prefix: &str) -> Result<Vec<KeyValue>> {
     let (mut start, end) = (prefix.as_bytes().to_vec(), end_of(prefix));
     let mut all = Vec::new();

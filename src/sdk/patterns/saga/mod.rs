@@ -14,7 +14,7 @@
 //! | `input`, `results` | the data of a run |
 //! | `worker`, `engine`, `inbox` | one process: its state, and the requests that it watches |
 //! | `scheduler` | one share: drivers for active runs, and a timer for waiting ones |
-//! | `driver/`, `gate` | one run from record to record; which steps may execute together |
+//! | `driver/`, `isolation` | advances one run; runs a step alone if it may crash the worker |
 //! | `retention` | deletes the oldest ended runs |
 //! | `runs`, `signals`, `info`, `unowned` | starting and listing runs, and the operator's calls |
 //! | `report`, `trace` | a worker's metrics and spans; one trace for each run |

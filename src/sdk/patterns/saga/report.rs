@@ -1,4 +1,4 @@
-//! The events and figures from which an application makes a worker's metrics and spans.
+//! The events and counts from which an application builds a worker's metrics and spans.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -18,7 +18,7 @@ pub enum Report<'a> {
     Attempt {
         /// The attempt. Its `traceparent` names its span.
         step: &'a Step,
-        /// Its duration.
+        /// The attempt's duration.
         took: Duration,
         /// `done`, `pending`, `refused` or `failed`.
         outcome: &'static str,
@@ -34,9 +34,9 @@ pub enum Report<'a> {
         id: &'a str,
         /// Done or undone.
         outcome: RunState,
-        /// The reason why it was undone.
+        /// Why the run was undone.
         why: Option<&'a str>,
-        /// The leader's wall clock at its start, in milliseconds since 1970.
+        /// The leader's wall clock at the run's start, in milliseconds since 1970.
         started_ms: u64,
         /// Names the span of the whole run.
         traceparent: &'a str,
@@ -49,7 +49,7 @@ pub enum Report<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkerLoad {
-    /// The calls that are under way.
+    /// The calls in flight.
     pub calls: usize,
     /// The runs that wait for a time, a signal or a service.
     pub waiting: usize,

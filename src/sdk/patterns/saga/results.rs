@@ -7,10 +7,11 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::input::Data;
 
-/// The limit for an input and all results together. Each step writes them again.
+/// Maximum size of a run's input and all its results together. Each step rewrites them.
 pub(super) const RESULTS_BYTES_MAX: usize = 256 << 10;
 
-/// Both are inside the record's `data`, which workers and commands of all versions preserve.
+/// The input and the results. They are nested in the record's `data`, because workers and commands
+/// of all versions preserve that field.
 #[derive(Serialize, Deserialize)]
 struct Results<'a> {
     #[serde(borrow)]

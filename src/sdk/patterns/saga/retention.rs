@@ -16,30 +16,31 @@ use super::{
 };
 use crate::error::Result;
 
-/// The pause between rounds while runs end, and while none does.
+/// The pause between rounds: short while runs are ending, and longer otherwise.
 const PAUSE_BUSY: Duration = Duration::from_secs(1);
 const PAUSE_IDLE: Duration = Duration::from_secs(3);
 /// The cluster's limit for the operations of a transaction.
 const OPERATIONS_MAX: usize = 128;
-/// A member's memory for one key besides its name and value, rounded up.
+/// The memory that a member needs for one key besides its name and value, rounded up.
 const KEY_BYTES: u64 = 256;
 /// By default, ended runs may take the state's limit divided by this.
 const STATE_PARTS: u64 = 4;
-/// Less than this fills no state, so the worker doesn't ask for the limit.
+/// If ended runs take less than this, they can't fill the cluster's state, so the worker doesn't
+/// ask for the state's limit.
 const HARMLESS_BYTES: u64 = 256 << 10;
-/// The time for which the worker relies on the state's limit, which changes with the members.
+/// How long the worker caches the state's limit, which can change with the cluster's members.
 const LIMIT_VALID: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Index {
-    /// The size and the wall clock of each ended run, oldest first.
+    /// The size and end time of each ended run, keyed by its revision and key, so oldest first.
     runs: BTreeMap<(Revision, Bytes), (u64, u64)>,
     bytes: u64,
     /// The index has all runs that ended up to this revision.
     revision: Revision,
 }
 
-/// Trims until the future is dropped.
+/// Deletes old runs in rounds, until the future is dropped.
 pub(super) async fn run(engine: &Engine) {
     let (mut index, mut state_limit) = (Index::default(), None);
     loop {
@@ -97,11 +98,11 @@ impl Index {
         loop {
             let new = GetOptions::range(&start, &end).modified_in(self.revision + 1..);
             let page = engine.client.kv().get_with(new).await?;
-            // Later pages may be newer. The next round reads those records.
+            // Ignore records newer than the first page's revision. The next round reads them.
             let (revision, count) = *first.get_or_insert((page.revision, page.count));
             for kv in page.kvs.iter().filter(|kv| kv.mod_revision <= revision) {
                 let size = KEY_BYTES + (kv.key.len() + kv.value.len()) as u64;
-                // A slice would keep the whole page in memory.
+                // Copy the key: a slice of the response would keep the whole page in memory.
                 let place = (kv.mod_revision, Bytes::copy_from_slice(&kv.key));
                 if self.runs.insert(place, (size, kv.modified_wall_ms)).is_none() {
                     self.bytes += size;

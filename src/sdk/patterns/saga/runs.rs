@@ -26,7 +26,7 @@ use crate::{
 
 /// How long an operator's call waits for a worker to take the request.
 const ASK_PATIENCE: Duration = Duration::from_secs(5);
-/// Enough to get a start through a change of the leader.
+/// Maximum number of attempts to start a run: enough to survive a leader change.
 const START_ATTEMPTS: u32 = 3;
 
 /// The runs of a saga.
@@ -85,12 +85,12 @@ impl Runs {
         }
     }
 
-    /// A run that was started before.
+    /// Returns a handle to a run that was started earlier.
     pub fn run<D>(&self, id: &str) -> Run<D> {
         Run { runs: self.clone(), id: id.to_owned(), is_new: false, data: PhantomData }
     }
 
-    /// Counts the living workers of each version.
+    /// Counts the live workers of each version.
     ///
     /// # Errors
     /// [`Error::Client`].
@@ -104,7 +104,8 @@ impl Runs {
     /// [`Error::Client`].
     pub async fn open(&self) -> Result<Vec<RunInfo>> {
         let (new, run) = (self.keys.waiting(""), self.keys.runs_of(0));
-        // In the order in which runs move, so that none is missed.
+        // Read the start requests before the records. Runs move in that direction, so none is
+        // missed.
         let waiting = read_all(&self.client, &new).await?;
         let open = read_all(&self.client, &self.keys.runs()).await?;
         let (workers, signals) = (self.workers().await?, self.signals(&self.keys.all_signals()).await?);
@@ -167,7 +168,7 @@ impl Runs {
         self.ask(id, Action::Retry).await
     }
 
-    /// Counts the present step or undo as done. Does nothing if the run passes it meanwhile.
+    /// Treats the current step or undo as done. Does nothing if the run has moved on meanwhile.
     ///
     /// # Errors
     /// As [`Runs::retry`].
@@ -175,7 +176,8 @@ impl Runs {
         self.ask(id, Action::Skip).await
     }
 
-    /// Undoes the run, beginning with its present step. A run that waits ends without any step.
+    /// Undoes the run, beginning with its present step. A run that no worker has taken yet ends
+    /// without running any step.
     ///
     /// # Errors
     /// [`Error::NotFound`]; [`Error::Conflict`] if the run ended first; [`Error::Client`].
@@ -222,7 +224,7 @@ impl Runs {
         Ok(Asked::Pending)
     }
 
-    /// Ends a run that no worker has taken. Returns false if one was faster.
+    /// Ends a run that no worker has taken. Returns false if a worker took it meanwhile.
     async fn cancel(&self, id: &str, request: &KeyValue, ask: &Ask) -> Result<bool> {
         let (data, started_ms) = (input::parse(&request.value).unwrap_or_default(), request.modified_wall_ms);
         let mut record = Record { state: RunState::Running, data, started_ms, ..Record::default() };
@@ -238,7 +240,8 @@ impl Runs {
         [self.keys.done(id), self.keys.run(id), self.keys.waiting(id)]
     }
 
-    /// Also finds runs with bad ids, which other programs may have stored.
+    /// Finds a run's key. The id is validated only if none exists, because other programs may have
+    /// stored runs with invalid ids.
     pub(super) async fn find(&self, id: &str) -> Result<Place> {
         let txn = self.places(id).into_iter().map(Op::get).fold(Txn::new(), Txn::then);
         let [done, run, new] = found(self.client.kv().txn(txn).await?);
@@ -272,11 +275,12 @@ pub struct Run<D> {
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<D> {
-    /// All steps are done. This is the last one's data, or else the input and all results.
+    /// All steps are done. Holds the last step's data or, in a saga with results, the input and all
+    /// results.
     Done(D),
     /// All steps that had begun are undone.
     Undone {
-        /// The step that refused, or at which an operator turned the run back.
+        /// The step that refused, or at which an operator asked to undo the run.
         step: String,
         /// The reason.
         why: String,
@@ -284,12 +288,13 @@ pub enum Outcome<D> {
 }
 
 impl<D> Run<D> {
-    /// Its id.
+    /// The run's id.
     pub fn id(&self) -> &str {
         &self.id
     }
 
-    /// Whether this start created the run. Also false if the first answer was lost.
+    /// Whether this call of `start` created the run. It is also false if the call was retried after
+    /// a lost response.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
@@ -301,7 +306,7 @@ impl<D: DeserializeOwned> Run<D> {
     ///
     /// # Errors
     /// [`Error::NotFound`] if the run is unknown or forgotten; [`Error::Unreadable`] if its data
-    /// is no `D`; [`Error::Client`] if the wait can't begin.
+    /// doesn't decode to `D`; [`Error::Client`] if the wait can't begin.
     pub async fn outcome(&self) -> Result<Outcome<D>> {
         let stored = self.end().await?;
         let unreadable = |why| Error::unreadable(&stored.key, why);

@@ -23,10 +23,10 @@ use super::{
 };
 use crate::{error::Result, shards::Share};
 
-/// A timer checks the wall clock this often, because that clock can be set.
+/// The timer wakes at least this often, because the wall clock may be adjusted while it sleeps.
 const TIMER_MAX: Duration = Duration::from_secs(10);
 
-/// Works on the share's runs until the share leaves.
+/// Drives the share's runs until the share is handed over or lost.
 pub(super) async fn run(engine: &Engine, share: &Share) {
     let tray = engine.inbox.tray(share.number());
     let mut waiting = Waiting { tally: engine.tally(share.number()), by_id: BTreeMap::new(), by_time: BTreeSet::new() };
@@ -76,14 +76,15 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
         has_active |= left.is_active;
     }
     if has_active {
-        // Without this mark, the next owner counts a takeover, as after a crash.
+        // Mark the hand-over as clean. Without the mark, the next owner assumes a crash and counts
+        // a takeover.
         let mark = Op::put(engine.settings.keys.left(engine.settings.version, share.number()), "");
         let _ = share.session().kv().txn(Txn::new().when_holds(share.lock(), share.token()).then(mark)).await;
     }
 }
 
-/// Reads the share's records. Returns those that need a driver, and whether the last owner left in
-/// order.
+/// Reads the share's records. Returns those that need a driver, and whether the previous owner
+/// handed the share over cleanly.
 async fn load(engine: &Engine, share: &Share, waiting: &mut Waiting<'_>) -> Result<(BTreeMap<String, KeyValue>, bool)> {
     let (keys, version) = (&engine.settings.keys, engine.settings.version);
     let (prefix, mut open) = (keys.runs_of(share.number()), BTreeMap::new());
@@ -103,7 +104,8 @@ async fn load(engine: &Engine, share: &Share, waiting: &mut Waiting<'_>) -> Resu
     if open.is_empty() && waiting.by_id.is_empty() {
         return Ok((open, true));
     }
-    // The mark goes before the first step, which may kill this process.
+    // Delete the mark of a clean hand-over before any step runs, because a step may crash this
+    // process.
     let txn = Txn::new().when_holds(share.lock(), share.token()).then(Op::delete(keys.left(version, share.number())));
     let answer = share.session().kv().txn(txn).await?;
     Ok((open, matches!(answer.results.first(), Some(OpResult::Delete(mark)) if mark.deleted > 0)))
@@ -144,7 +146,7 @@ impl Waiting<'_> {
     }
 }
 
-/// The share's next owner counts its runs from now on.
+/// Resets the share's counts, because its next owner reports these runs from now on.
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.tally.waiting.store(0, Ordering::Relaxed);

@@ -18,19 +18,19 @@ use crate::{
     names::{check_id, check_name},
 };
 
-/// Every record of a run lists all steps.
+/// Maximum number of steps. It is limited because every record of a run lists all steps.
 const STEPS_MAX: usize = 64;
 
-/// A step yields data, and an undo none.
+/// One running attempt. A step returns data, and an undo returns `None`.
 pub(super) type Attempt = BoxFuture<'static, Result<Option<Data>, StepError>>;
 
-/// The steps with their context.
+/// The application's steps together with their context, with the types erased.
 pub(super) trait Steps: Send + Sync {
     /// Returns `None` if there is nothing to call. Fails if the data doesn't fit the step's type.
     fn call(&self, index: usize, step: Step, data: &RawValue) -> Option<serde_json::Result<Attempt>>;
 }
 
-/// The fate of a run whose signal doesn't come in time.
+/// What happens to a run whose signal doesn't arrive in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnTimeout {
@@ -62,7 +62,7 @@ pub(super) struct StepSettings {
 pub(super) struct Keep {
     pub(super) runs: u64,
     pub(super) age: Option<Duration>,
-    /// `None`: a part of the cluster's limit.
+    /// `None` means a quarter of the cluster's state limit.
     pub(super) bytes: Option<u64>,
 }
 

@@ -13,7 +13,8 @@ use super::{
     trace,
 };
 
-/// Keys travel in HTTP headers, where they may stand in quotes.
+/// The characters to escape in an idempotency key, so that it is safe in an HTTP header, even in
+/// quotes.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'"').add(b'\\').add(b',');
 const UNDO: &str = "~undo";
 
@@ -48,7 +49,8 @@ impl Step {
         &self.key
     }
 
-    /// The key of the step's effect. An undo uses it to find the effect, or to bar a late one.
+    /// The idempotency key of the step itself, also during its undo. An undo uses it to find the
+    /// step's effect, or to block a late one.
     pub fn effect_key(&self) -> &str {
         self.key.strip_suffix(UNDO).unwrap_or(&self.key)
     }
@@ -73,8 +75,8 @@ impl Step {
         self.token
     }
 
-    /// One more than the recorded failures. The effect may exist even if this is 1, because a
-    /// worker that dies records nothing.
+    /// The attempt's number: the recorded failures plus one. The step may have taken effect even if
+    /// this is 1, because a worker that dies records nothing.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
@@ -113,7 +115,7 @@ pub(super) enum Setback {
 
 impl StepError {
     /// The step will never succeed: the worker undoes it and all steps before it. An undo can't
-    /// refuse, so there this causes a retry.
+    /// refuse, so in an undo this causes a retry.
     pub fn refused(why: impl Display) -> Self {
         Self { setback: Setback::Refused, why: why.to_string(), pause: None }
     }

@@ -33,7 +33,8 @@ pub(super) async fn scope<T>(traceparent: String, future: impl Future<Output = T
     .await
 }
 
-/// The trace id of a new run: that of its starter, or else a hash of its request.
+/// Returns a new run's trace id: the id in the `traceparent` of its starter, or else a hash of its
+/// request.
 pub(super) fn id_of(request: &KeyValue, starter: Option<String>) -> String {
     let is_id = |id: &&str| {
         id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) && id.bytes().any(|byte| byte != b'0')
@@ -44,7 +45,7 @@ pub(super) fn id_of(request: &KeyValue, starter: Option<String>) -> String {
     }
 }
 
-/// The header for one part of a run.
+/// Returns the `traceparent` of one span in a run's trace. The span's id is a hash of `part`.
 pub(super) fn traceparent(trace: &str, part: &str) -> String {
     format!("00-{trace}-{:016x}-01", xxh3_64(part.as_bytes()) | 1)
 }

@@ -1,4 +1,5 @@
-//! Changes to a run whose share has no owner. They take the share's lock, as a worker would.
+//! Changes a run whose share has no owner. These functions take the share's lock, as a worker
+//! would.
 
 use ringfence_client::{Client, Compare, Error as ClientError, KeyValue, Txn};
 
@@ -31,12 +32,13 @@ pub(super) async fn change(
     change(&mut record);
     let txn = txn.when_holds(&lock, guard.token()).when(Compare::mod_revision(&stored.key).equals(stored.mod_revision));
     let answer = guard.session().kv().txn(record.store(txn, keys, id)).await;
-    // If the cluster can't be told, the lock expires.
+    // If the release fails, the lock expires with its session.
     let _ = guard.release().await;
     Ok(answer?.succeeded)
 }
 
-/// Moves a run to this worker's version if its own has no worker. Returns whether it did.
+/// Moves a run to this worker's version if the run's version has no worker. Returns true if it
+/// moved the run.
 pub(super) async fn hand_over(engine: &Engine, share: &Share, id: &str, stored: &KeyValue) -> Result<bool> {
     let Engine { client, settings, .. } = engine;
     let workers = settings.keys.workers(client).await?;

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// A run's wait. It is stored in the record, so it holds no worker and survives any of them.
+/// A run's wait. It is stored in the record, so it occupies no worker and survives their restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wait {
@@ -31,7 +31,7 @@ pub enum WaitKind {
 }
 
 impl WaitKind {
-    /// Its name in records.
+    /// The kind's name in stored records.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Time => "time",
@@ -53,7 +53,8 @@ impl Wait {
     }
 }
 
-/// The wall clock. Waits outlast processes, so they can't use a monotonic one.
+/// The wall clock in milliseconds since 1970. Waits outlive processes, so they can't use a
+/// monotonic clock.
 pub(super) fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| later(0, since))
 }

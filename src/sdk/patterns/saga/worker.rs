@@ -25,7 +25,8 @@ use crate::{
     task::Task,
 };
 
-/// The time that a leaving share has for its last writes, after its longest call.
+/// The time that a share gets for its last writes during a hand-over, in addition to the longest
+/// step's timeout.
 const LAST_WRITES: Duration = Duration::from_secs(30);
 
 /// A worker of a saga. Dropping it drops its steps, and other workers continue its runs.
@@ -54,8 +55,9 @@ impl Worker {
         Ok(Self { shards, engine })
     }
 
-    /// Waits until the worker can't go on, because it lacks a right or the cluster was replaced.
-    /// Stop it then, so that others take its runs. An outage is no failure. Cancel safe.
+    /// Waits until the worker can't continue, because it lacks a permission or the cluster was
+    /// replaced. Stop it then, so that others take its runs. An outage doesn't end this wait.
+    /// Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut denied = self.engine.denied.subscribe();
         tokio::select! {
@@ -94,20 +96,23 @@ impl fmt::Debug for Worker {
     }
 }
 
-/// A worker that can't write records must not take shares from those that can. The cluster checks
-/// the rights for both branches of a transaction, so this changes nothing.
+/// Checks that the worker may write the saga's keys, so that it doesn't take shares that it can't
+/// serve. The operations are in a branch that never runs, but the cluster checks permissions for
+/// both branches.
 async fn check_rights(engine: &Engine) -> Result<()> {
     let keys = &engine.settings.keys;
     let all = [Keys::waiting, Keys::run, Keys::done, Keys::ask, Keys::input, Keys::signals].map(|key| key(keys, "~"));
     let txn = all.iter().fold(Txn::new(), |txn, key| txn.otherwise(Op::get(key)).otherwise(Op::delete(key)));
     match engine.client.kv().txn(txn).await {
-        // The member checks rights before it proposes a write.
+        // An unknown outcome passes too, because a member checks permissions before it proposes a
+        // write.
         Ok(_) | Err(ringfence_client::Error::Unknown { .. }) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Refuses a version that was used with the other format, whose runs have other data.
+/// Records the version's format on first use. Fails if the version was used with the other format,
+/// because its runs' data has a different shape.
 async fn fix_format(engine: &Engine) -> Result<()> {
     let Settings { keys, version, has_results, .. } = &engine.settings;
     let (kv, mark) = (engine.client.kv(), keys.format(*version));
@@ -125,7 +130,8 @@ async fn fix_format(engine: &Engine) -> Result<()> {
     Err(Error::Conflict { message })
 }
 
-/// The shares keep this task alive, so that a worker without one has no watch on requests.
+/// Returns the task that watches requests, and starts it if necessary. Only shares keep it alive,
+/// so a worker without shares has no watch.
 fn shared_feed(feed: &Mutex<Weak<Task>>, engine: &Arc<Engine>) -> Arc<Task> {
     let mut feed = feed.lock();
     let task = feed.upgrade().unwrap_or_else(|| Arc::new(Task::spawn(watch_requests(engine.clone()))));

@@ -22,12 +22,12 @@ use crate::{
     view::View,
 };
 
-/// Changes come in bursts, and each plan looks at all shares.
+/// The minimum pause between plans. Changes come in bursts, and each plan scans all shares.
 const PLAN_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The time after which a process tries again to give up shares that were busy.
 const BUSY_PAUSE: Duration = Duration::from_millis(250);
-/// Claims under way at a time; the cluster commits them together.
+/// Maximum number of claims in flight. The cluster commits concurrent claims in one batch.
 const CLAIMS_AT_ONCE: usize = 64;
 
 #[derive(Clone, Debug)]
@@ -95,7 +95,8 @@ impl Member {
 
     async fn join(&self) -> Result<Tenure<'_>> {
         let Settings { client, keys, session, .. } = &self.settings;
-        // Before the count, so that a process with a bad TTL doesn't fix the number of shares.
+        // Open the session first, so that a process with an invalid TTL fails before it stores the
+        // number of shares.
         let session = client.open_session(session.clone()).await?;
         self.fix_count().await?;
         let decoder = keys.clone();
@@ -130,7 +131,7 @@ impl Member {
     }
 }
 
-/// A process's time in the fleet under one session.
+/// A process's membership in the fleet, for the lifetime of one session.
 struct Tenure<'a> {
     member: &'a Member,
     held: BTreeMap<u32, Held>,
@@ -146,7 +147,7 @@ struct Tenure<'a> {
 struct Held {
     token: Token,
     task: Task,
-    /// `None` once the work was asked to leave.
+    /// Dropping this sender asks the work to stop. `None` once that has happened.
     stay: Option<watch::Sender<()>>,
 }
 
@@ -164,13 +165,14 @@ impl Tenure<'_> {
             _ = session.lost() => {}
             () = self.leave() => {}
         }
-        // If the cluster can't be told, the session expires.
+        // If closing fails, the session expires.
         let _ = session.close().await;
         Ok(())
     }
 
     async fn leave(self) {
-        // Collecting drops each `stay`, so that all work leaves at the same time.
+        // Collecting drops every `stay` sender first, so that all work is asked to stop at the same
+        // time.
         let tasks: Vec<Task> = self.held.into_values().map(|held| held.task).collect();
         let _ = self.membership.release().await;
         for task in tasks {
@@ -216,19 +218,22 @@ impl Tenure<'_> {
         }
     }
 
-    /// Acts on the view once. Returns when to look again even without a change.
+    /// Takes and releases shares according to the current view. Returns when to run again even if
+    /// the view doesn't change.
     async fn adjust(&mut self) -> Result<Option<Instant>> {
         while let Ok(ended) = self.ended.try_recv() {
             self.forget(ended);
         }
-        // From here on, a claim of ours that the view lacks is gone.
+        // Wait until the view includes all our grants. After that, a claim of ours that it lacks
+        // has been lost.
         self.view.wait_for(self.held.values().map(|held| held.token).fold(self.membership.token(), Token::max)).await;
         let count = self.member.settings.count;
         let info = self.view.read(|_, all| ShardsInfo::of(count, all.values().filter_map(|entry| entry.claim())));
         self.held.retain(|share, held| info.owners.get(share).is_some_and(|owner| owner.token == held.token));
         self.publish();
         if !matches!(self.view.get("count").as_deref(), Some(Entry::Count(fixed)) if *fixed == count) {
-            // Otherwise a process with another number could join, and a key would have two owners.
+            // Store the count again. Otherwise a process with a different count could join, and a
+            // key would have two owners.
             self.member.fix_count().await?;
         }
         if !info.members.contains(&self.session.id()) {
@@ -242,7 +247,8 @@ impl Tenure<'_> {
         Ok(plan.until.into_iter().chain(has_surplus.then(|| Instant::now() + BUSY_PAUSE)).min())
     }
 
-    /// Asks the shares beyond this number to leave. Returns whether some had to stay.
+    /// Asks the work on surplus shares to stop, so that `keep` shares remain. Returns true if some
+    /// surplus shares can't move yet.
     fn shed(&mut self, keep: usize) -> bool {
         let staying: Vec<_> = self.held.iter_mut().rev().filter(|(_, held)| held.stay.is_some()).collect();
         let (surplus, cost) = (staying.len().saturating_sub(keep), &self.member.cost_of_move);
@@ -252,7 +258,8 @@ impl Tenure<'_> {
         movable.len() < surplus
     }
 
-    /// A request that arrived late, or a release that failed, leaves a claim without work.
+    /// Releases this session's claims that have no running work. A delayed request or a failed
+    /// release can leave such a claim.
     async fn release_strays(&self, info: &ShardsInfo) -> Result<()> {
         let Settings { client, keys, .. } = &self.member.settings;
         for (share, owner) in &info.owners {

@@ -1,8 +1,9 @@
-//! Numbered shares of work, each with one living owner, spread evenly over a fleet.
+//! Numbered shares of work, each with one live owner, spread evenly over a fleet.
 //!
 //! Invariant: work on a share runs only while its process holds that share's lock. A view of
-//! members and owners (`roster`) tells a process when to try (`plan`); only the lock decides.
-//! `member` is the task that does this for one process, and `share` runs the work.
+//! members and owners (`roster`) tells a process which locks to try (`plan`), but only the lock
+//! grants ownership. `member` is the task that does this for one process, and `share` runs the
+//! work.
 
 mod member;
 mod plan;
@@ -25,7 +26,8 @@ pub(crate) use roster::Keys;
 pub use roster::{Resting, ShardsInfo, ShareOwner};
 pub use share::{Share, share_of};
 
-/// Every process watches every share's lock, so the cost grows with shares times processes.
+/// Maximum number of shares. Every process watches every share's lock, so the cost grows with
+/// shares times processes.
 const SHARES_MAX: u32 = 1024;
 
 /// Work in numbered shares. Every process of a fleet runs the same `Shards`.
@@ -44,7 +46,8 @@ impl Shards {
         Self { name, settings: Settings { client: client.clone(), keys, count, session, grace } }
     }
 
-    /// For a pattern that keeps shards among its own records.
+    /// Stores the shards' keys under another pattern's prefix, and uses that pattern's session
+    /// options.
     pub(crate) fn nested(mut self, keys: Keys, session: SessionOptions) -> Self {
         self.settings = Settings { keys, session, ..self.settings };
         self
@@ -83,8 +86,8 @@ impl Shards {
         self.run_weighed(work, |_| Some(0))
     }
 
-    /// As [`Shards::run`], but a process with too many shares gives up those that cost least. It
-    /// keeps a share for as long as `cost_of_move` returns `None` for it.
+    /// Like [`Shards::run`], but a process with too many shares gives up those that are cheapest to
+    /// move. It keeps a share for as long as `cost_of_move` returns `None` for it.
     pub(crate) fn run_weighed<F, W>(
         self,
         work: F,
@@ -151,19 +154,21 @@ impl ShardWorker {
     /// Waits until this process has joined the fleet. It may own no share yet.
     ///
     /// # Errors
-    /// Why it could not join. If the error [is transient](Error::is_transient), it keeps trying.
+    /// The reason why the process couldn't join. If the error [is transient](Error::is_transient),
+    /// the process keeps trying.
     pub async fn ready(&self) -> Result<()> {
         use ringfence_client::Error::{Closed, SessionLost, Unknown};
         let is_decided = |status: &Status| match &status.error {
-            // A change of the leader can cause these. The next attempt shows if more is wrong.
+            // A leader change can cause these errors, so wait for the next attempt's result.
             Some(Error::Client(SessionLost { .. } | Unknown { .. })) => false,
             error => status.joined || error.is_some(),
         };
         self.status.clone().wait_for(is_decided).await.map_err(|_| Closed)?.error.clone().map_or(Ok(()), Err)
     }
 
-    /// Waits until this process gives up: for a bad name, another number of shares, a missing
-    /// right, or a cluster that was replaced. It never gives up during an outage. Cancel safe.
+    /// Waits until this process gives up, because of an invalid name, a conflicting number of
+    /// shares, a missing permission, or a replaced cluster. It never gives up during an outage.
+    /// Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut status = self.status.clone();
         while status.changed().await.is_ok() {}
@@ -180,7 +185,7 @@ impl ShardWorker {
         self.status.borrow().shares.clone()
     }
 
-    /// Leaves the fleet: asks all work to leave, and hands each share on when its work returns.
+    /// Leaves the fleet: asks all work to stop, and releases each share when its work returns.
     pub async fn stop(self) {
         self.stop.send_replace(true);
         self.task.join().await;

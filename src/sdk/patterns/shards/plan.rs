@@ -1,7 +1,7 @@
 //! Decides which shares a process tries to take, and how many it keeps.
 //!
-//! All processes compute the same plan from the same view. The rest of a plan stays the same when
-//! a part of it is carried out, so processes whose views differ a little rarely collide.
+//! All processes compute the same plan from the same view. Carrying out a part of a plan doesn't
+//! change the rest, so processes whose views differ slightly rarely compete for a share.
 
 use std::{
     cmp::Reverse,
@@ -15,11 +15,11 @@ use tokio::time::Instant;
 use super::roster::ShardsInfo;
 use crate::task::hash;
 
-/// Owned shares move only after the members have been the same for this long. Otherwise each step
-/// of a deployment would move them.
+/// Owned shares move only after the membership has been stable for this long. Otherwise each step
+/// of a rolling deployment would move them.
 const QUIET: Duration = Duration::from_secs(3);
-/// If no free share is taken in this time, the members whose turn it was are passed over: they may
-/// be dead, with sessions that have not expired yet.
+/// If no free share is taken within this time, the plan skips the members that were due to take
+/// one. They may be dead, with sessions that haven't expired yet.
 const TURN: Duration = Duration::from_millis(500);
 
 pub(super) struct Plan {
@@ -33,9 +33,9 @@ pub(super) struct Plan {
 pub(super) struct Planner {
     me: SessionId,
     quiet_at: Instant,
-    /// The loads at the last plan.
+    /// Each member's number of shares at the last plan.
     loads: BTreeMap<SessionId, u32>,
-    /// The other members that have free shares to take, and the end of their turn.
+    /// The other members that are due to take free shares, each with its deadline.
     turns: BTreeMap<SessionId, Instant>,
     passed_over: BTreeSet<SessionId>,
 }
@@ -51,7 +51,8 @@ impl Planner {
         let loads = &self.loads;
         let free: Vec<u32> = (0..info.count).filter(|share| !info.owners.contains_key(share)).collect();
         let has_gained = |member: &SessionId| loads.get(member).unwrap_or(&0) > before.get(member).unwrap_or(&0);
-        // While claims succeed, the others may only be queued. More claims would slow them further.
+        // Reset the deadlines while any claim succeeds: the other members' claims may only be
+        // queued, and competing claims would slow them further.
         if loads.keys().any(has_gained) {
             self.turns.clear();
         }
@@ -78,7 +79,7 @@ fn rank(member: SessionId) -> (u64, SessionId) {
     (hash(0, member), member)
 }
 
-/// Gives the free shares to the members with the fewest.
+/// Assigns the free shares to the members that own the fewest.
 fn assign(loads: &BTreeMap<SessionId, u32>, free: &[u32]) -> BTreeMap<SessionId, Vec<u32>> {
     let mut smallest: BinaryHeap<_> = loads.iter().map(|(member, load)| Reverse((*load, rank(*member)))).collect();
     let mut takers = Vec::new();
@@ -96,7 +97,8 @@ fn assign(loads: &BTreeMap<SessionId, u32>, free: &[u32]) -> BTreeMap<SessionId,
     assigned
 }
 
-/// The most shares that a member may keep. The remainder stays with members that have it already.
+/// The most shares that a member may keep. If shares don't divide evenly, the extra ones stay with
+/// members that already have them.
 fn quota(loads: &BTreeMap<SessionId, u32>, count: u32, me: SessionId) -> u32 {
     let members = loads.len().max(1) as u32;
     let even = count / members;
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_passed_over_while_shares_are_being_taken() {
+    fn no_member_is_skipped_while_shares_are_being_taken() {
         let mut info = ShardsInfo { count: 9, members: vec![1, 2, 3], owners: BTreeMap::new(), resting: Vec::new() };
         let (mut planner, now) = (Planner::new(1), Instant::now());
         let taken = planner.plan(&info, now).take;
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_takes_nothing_is_passed_over() {
+    fn a_member_that_takes_nothing_is_skipped() {
         let info = ShardsInfo { count: 8, members: vec![1, 2], owners: BTreeMap::new(), resting: Vec::new() };
         let (mut planner, now) = (Planner::new(1), Instant::now());
         let first = planner.plan(&info, now);

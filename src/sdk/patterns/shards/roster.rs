@@ -1,4 +1,4 @@
-//! The keys of shards, and the members and owners that they show.
+//! The keys under `NAME~shards/`, and how to read the members and owners from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ pub(crate) struct Keys {
     prefix: String,
 }
 
-/// A claim on a share's lock or, without a share, on `members`.
+/// A claim on a share's lock or, if `share` is `None`, on the lock `members`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub(super) share: Option<u32>,
@@ -68,7 +68,7 @@ impl Keys {
         self.claim_in(kv).map_or_else(|| count_in(kv).map(Entry::Count), |claim| Ok(Entry::Claim(claim)))
     }
 
-    /// Ignores plain keys, such as the copies of claims that a mirror leaves.
+    /// Decodes a claim. Ignores plain keys, such as mirrored copies of claims.
     pub(super) fn claim_in(&self, kv: &KeyValue) -> Option<Claim> {
         let by = ShareOwner { session: kv.session.filter(|_| kv.claim)?, token: kv.create_revision };
         let share = match str::from_utf8(&kv.key).ok()?.strip_prefix(&self.prefix)?.rsplit_once('/')?.0 {
@@ -103,7 +103,7 @@ pub struct ShardsInfo {
 pub struct Resting {
     /// The session of the process.
     pub session: SessionId,
-    /// The reason that it gave.
+    /// The reason that the process gave.
     pub reason: String,
 }
 
@@ -111,9 +111,9 @@ pub struct Resting {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareOwner {
-    /// The session of its process.
+    /// The owner's session.
     pub session: SessionId,
-    /// Its fencing token.
+    /// The owner's fencing token.
     pub token: Token,
 }
 
@@ -124,7 +124,7 @@ impl ShardsInfo {
             match share {
                 None => drop(members.insert(by.session)),
                 Some(share) if share < count => {
-                    // Later claims on the same lock only wait.
+                    // The claim with the lowest token owns the lock; any others are waiting.
                     let owner = owners.entry(share).or_insert(by);
                     *owner = std::cmp::min_by_key(*owner, by, |claim| claim.token);
                 }
@@ -143,7 +143,7 @@ impl ShardsInfo {
         loads
     }
 
-    /// Whether members own all shares, and none has two more than another.
+    /// Whether members own all shares, and their numbers of shares differ by at most one.
     pub fn is_even(&self) -> bool {
         let loads = self.loads();
         let least = loads.values().min().copied().unwrap_or(0);

@@ -12,7 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::task::{backoff, catch_panic};
 
-/// Keeps work that returns at once from passing its lock around at full speed.
+/// The pause before a share is released after its work returned early. Without it, the lock would
+/// circle through the fleet at full speed.
 const PAUSE_AFTER_RETURN: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_PANIC_MAX: Duration = Duration::from_secs(30);
 
@@ -31,17 +32,17 @@ pub struct Share {
     pub(super) lock: Arc<str>,
     pub(super) token: Token,
     pub(super) session: Session,
-    /// Nothing is sent: the sender is dropped to ask the work to leave.
+    /// Carries no messages: the sender is dropped to ask the work to stop.
     pub(super) stay: watch::Receiver<()>,
 }
 
 impl Share {
-    /// Its number, from 0.
+    /// The share's number, from 0.
     pub fn number(&self) -> u32 {
         self.number
     }
 
-    /// The number of shares in all.
+    /// The total number of shares.
     pub fn count(&self) -> u32 {
         self.count
     }
@@ -51,7 +52,7 @@ impl Share {
         share_of(key, self.count) == self.number
     }
 
-    /// The name of its lock, for `Txn::when_holds`.
+    /// The name of the share's lock, for `Txn::when_holds`.
     pub fn lock(&self) -> &str {
         &self.lock
     }
@@ -66,7 +67,7 @@ impl Share {
         &self.session
     }
 
-    /// Whether the work should return, because the share moves on or is lost.
+    /// Whether the work should return, because the share is being handed over or was lost.
     pub fn is_leaving(&self) -> bool {
         self.stay.has_changed().is_err() || !self.session.is_valid()
     }
@@ -78,7 +79,8 @@ impl Share {
 
     /// Runs the work until it returns, its grace is over, or the lease ends.
     pub(super) async fn run(&self, work: &Work, grace: Duration) {
-        // After the process was suspended, the work may be woken before the lease's timer fires.
+        // Check the lease at every poll: after the process was suspended, the work may be woken
+        // before the lease's timer fires.
         let lapsed = poll_fn(|_| if self.session.is_valid() { Poll::Pending } else { Poll::Ready(()) });
         let overdue = async {
             self.leaving().await;

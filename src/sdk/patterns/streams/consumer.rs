@@ -61,10 +61,12 @@ impl Streams {
 }
 
 impl Consumer {
-    /// Waits until the consumer has a position, which retention then respects.
+    /// Waits until the consumer's position is stored. From then on, retention keeps the events that
+    /// it hasn't handled.
     ///
     /// # Errors
-    /// Why it has none. Unless that is [`Error::Invalid`], the consumer keeps trying.
+    /// The reason why the position couldn't be stored. Unless that is [`Error::Invalid`], the
+    /// consumer keeps trying.
     pub async fn ready(&self) -> Result<()> {
         let mut status = self.status.clone();
         let status = status.wait_for(|status| status.is_registered || status.trouble.is_some()).await;

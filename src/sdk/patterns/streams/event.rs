@@ -8,18 +8,20 @@ use serde_json::value::RawValue;
 
 use crate::error::{Error, Result};
 
-/// Leaves room for a consumer's position among the 128 operations of a transaction.
+/// Maximum number of events in one append. A transaction has at most 128 operations, and a
+/// consumer's position needs some of them.
 pub(super) const EVENTS_MAX: usize = 100;
-/// Every member keeps every event in memory.
+/// Maximum size of an event's data. Every member keeps every event in memory.
 pub(super) const EVENT_BYTES_MAX: usize = 64 << 10;
-/// Half of the cluster's limit for a request, which leaves room for keys.
+/// Maximum size of one append: half of the cluster's limit for a request, which leaves space for
+/// the keys.
 const APPEND_BYTES_MAX: usize = 1 << 20;
 const KIND_BYTES_MAX: usize = 200;
 
 /// The state that a stream must be in for an append to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// Any: the events follow the last one.
+    /// The stream may be at any version; the events follow its last one.
     Any,
     /// The stream has no events. The same as `Version(0)`.
     New,
@@ -37,7 +39,7 @@ impl Expected {
     }
 }
 
-/// A fact: its kind, and its data as JSON.
+/// An event: its kind, and its data as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     kind: String,
@@ -133,17 +135,17 @@ impl RecordedEvent {
         })
     }
 
-    /// The name of its stream.
+    /// The name of the event's stream.
     pub fn stream(&self) -> &str {
         &self.stream
     }
 
-    /// Its number in the stream, from 1.
+    /// The event's number in its stream, from 1.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// The revision of the cluster that appended it.
+    /// The cluster's revision at which the event was appended.
     pub fn revision(&self) -> Revision {
         self.revision
     }

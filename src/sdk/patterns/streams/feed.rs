@@ -1,6 +1,7 @@
 //! Delivers all events from a position on: stored ones page by page, then new ones from a watch.
 //!
-//! Pages always come first, because history may be compacted, or have events that were deleted.
+//! It always reads pages first, because a watch from an old revision may fail as compacted, or
+//! replay events that have since been deleted.
 
 use ringfence_client::{Client, Error, GetOptions, KeyValue, Result, SortBy, WatchItem, WatchOptions, Watcher};
 
@@ -82,7 +83,8 @@ impl Feed {
             }
             Source::Watch(watcher) => watcher.next().await.ok_or(Error::Closed)?.map(|item| {
                 let WatchItem::Events(events) = item else { return Vec::new() };
-                // A record that an operator has corrected is not a new event.
+                // Deliver only newly created keys. An operator's correction of a record isn't a new
+                // event.
                 self.deliver(events.into_iter().map(|event| event.kv).filter(|kv| kv.version == 1).collect())
             }),
         };
@@ -97,7 +99,8 @@ impl Feed {
         let options = GetOptions::prefix(&self.prefix).created_in(self.next.revision..).sort_by(SortBy::CreateRevision);
         let mut page = self.client.kv().get_with(options).await?;
         if page.more {
-            // The last revision may be cut off. The first is whole: a page holds any transaction.
+            // Drop the page's last revision, which may be incomplete. The first revision is always
+            // complete, because a page can hold any transaction.
             let last = page.kvs.last().map_or(0, |kv| kv.create_revision);
             let whole = page.kvs.partition_point(|kv| kv.create_revision < last);
             if whole > 0 {
@@ -112,7 +115,8 @@ impl Feed {
         Ok(deliveries)
     }
 
-    /// Numbers the events of whole revisions, and leaves out those before the position.
+    /// Assigns positions to the events of whole revisions, and skips those before the feed's
+    /// position.
     fn deliver(&mut self, mut kvs: Vec<KeyValue>) -> Vec<Delivery> {
         kvs.sort_by(|one, other| (one.create_revision, &one.key).cmp(&(other.create_revision, &other.key)));
         let mut deliveries = Vec::with_capacity(kvs.len());

@@ -11,16 +11,18 @@ use crate::{
     names::check_id,
 };
 
-/// Each stream takes two of a transaction's 128 comparisons.
+/// Maximum number of streams in one handler's reactions. Each takes two of a transaction's 128
+/// comparisons.
 const STREAMS_MAX: usize = 64;
 
 /// Why a handler failed. `?` converts any error, and `.into()` any text.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A handler's error that says that something it needs is down. The consumer then tries the event
-/// again for as long as that lasts, and doesn't park it.
+/// A handler's error that reports that one of its dependencies is down. The consumer then retries
+/// the event until the outage ends, and doesn't park it.
 ///
-/// Failed connections and transient errors of the cluster count as outages without this.
+/// Failed connections and the cluster's transient errors count as outages even without this
+/// wrapper.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Outage(HandlerError);
@@ -32,7 +34,7 @@ impl Outage {
     }
 }
 
-/// Whether an error, or one of its causes, is an outage and so no fault of the event.
+/// Whether an error, or one of its causes, is an outage. An outage doesn't count against the event.
 pub(super) fn is_outage(error: &(dyn std::error::Error + 'static)) -> bool {
     use std::io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkDown, NetworkUnreachable};
     let is_down = |error: &std::io::Error| {
@@ -58,7 +60,7 @@ pub(super) struct Append {
     pub(super) values: Vec<String>,
 }
 
-/// By the name of the stream.
+/// The encoded reactions, keyed by the stream's name.
 pub(super) type Appends = BTreeMap<String, Append>;
 
 impl Reactions {

@@ -19,20 +19,23 @@ use crate::{
 };
 
 const ATTEMPTS_MAX: u32 = 10;
-/// Later events wait while one fails, so the pauses stay short: about 6 s for all attempts.
+/// The longest pause between attempts. It is short, about 6 s for all attempts, because later
+/// events wait while one is failing.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Events without reactions share one write of the position, up to this number and this time.
+/// For events without reactions, the position is saved only after this many events or this much
+/// time.
 const UNSAVED_MAX: usize = 100;
 const UNSAVED_TIME_MAX: Duration = Duration::from_secs(1);
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// A consumer looks for parked events to deliver again this often, and takes this many at a time.
+/// How often a consumer checks for requests to redeliver parked events, and how many it takes at a
+/// time.
 const AGAIN_PAUSE: Duration = Duration::from_secs(2);
 const AGAIN_AT_ONCE: u32 = 1000;
 const WHY_LETTERS_MAX: usize = 1000;
 
 pub(super) type Handler = dyn Fn(RecordedEvent) -> BoxFuture<'static, Result<Reactions, HandlerError>> + Send + Sync;
 
-/// The reason why a call of the handler has no reactions.
+/// Why a call of the handler failed.
 enum Failure {
     Outage(String),
     Fault(String),
@@ -42,7 +45,7 @@ pub(super) struct Reactor<'a> {
     pub(super) streams: &'a Streams,
     pub(super) name: &'a str,
     pub(super) handler: &'a Handler,
-    /// Publishes why the consumer can't advance, or that it can again.
+    /// Publishes why the consumer can't advance, or `None` once it can again.
     pub(super) report: &'a (dyn Fn(Option<Error>) + Sync),
     pub(super) guard: &'a LockGuard,
     pub(super) saved: Checkpoint,
@@ -56,7 +59,8 @@ impl Reactor<'_> {
         let stored = client.kv().get(keys.checkpoint(self.name)).await?.ok_or_else(|| self.displaced())?;
         (self.saved, self.saved_in) = (decode(&stored)?, stored.mod_revision);
         let mut feed = Feed::new(client, keys.events(), self.saved.position);
-        // One of the first stored events may have killed the previous owner.
+        // One of the first stored events may have crashed the previous owner. So each attempt at
+        // those events is recorded before the handler runs.
         let mut suspects = UNSAVED_MAX;
         let mut look_at = Instant::now() + AGAIN_PAUSE;
         loop {
@@ -103,7 +107,8 @@ impl Reactor<'_> {
                 Ok(appends) if appends.is_empty() => return Ok(()),
                 Ok(appends) => match self.store(delivery.next, &appends, Txn::new()).await {
                     Err(error @ (Error::Conflict { .. } | Error::Unreadable { .. } | Error::Invalid { .. })) => {
-                        // Losing a race is no failure, but repeating an outdated expectation is.
+                        // A conflict with another writer doesn't count as a failed attempt, unless
+                        // the handler expects the same outdated versions twice in a row.
                         let expected: Vec<_> = appends.values().filter_map(|one| one.expected.version()).collect();
                         if expected != outdated {
                             outdated = expected;
@@ -121,7 +126,8 @@ impl Reactor<'_> {
         self.park(delivery, &why).await
     }
 
-    /// Calls the handler until it gives another result than an outage. `attempts` have failed.
+    /// Calls the handler, and repeats the call while it reports an outage. `attempts` is the number
+    /// of failed attempts so far.
     async fn call_through_outages(&mut self, event: &RecordedEvent, attempts: u32) -> Result<Result<Appends, String>> {
         let mut outages = 0;
         let result = loop {
@@ -131,7 +137,8 @@ impl Reactor<'_> {
                 Err(Failure::Outage(why)) => why,
             };
             if self.saved.attempts > attempts {
-                // Restarts during the outage must not add up and park the event.
+                // Take back the recorded attempt, or restarts during the outage would add up and
+                // park the event.
                 self.save(Checkpoint { attempts, ..self.saved }, Txn::new()).await?;
             }
             (self.report)(Some(Error::Outage { message }));
@@ -144,14 +151,15 @@ impl Reactor<'_> {
         Ok(result)
     }
 
-    /// Handles the parked events that an operator has asked for.
+    /// Redelivers the parked events that an operator has requested.
     async fn handle_requested(&mut self) -> Result<()> {
         let (kv, keys) = (self.streams.client.kv(), self.streams.keys());
         let prefix = keys.all_again(self.name);
-        // After an error the next look tries again. The feed and the session report outages.
+        // Ignore errors: the next check tries again, and the feed and the session report outages.
         let Ok(requests) = kv.get_with(GetOptions::prefix(&prefix).limit(AGAIN_AT_ONCE)).await else { return Ok(()) };
         for request in requests.kvs {
-            // The request goes first, so that an event that kills the process does so only once.
+            // Delete the request first, so that an event that crashes the process does so only
+            // once.
             self.save(self.saved, Txn::new().then(Op::delete(&request.key))).await?;
             let key = [keys.all_parked(self.name).as_bytes(), &request.key[prefix.len()..]].concat();
             if let Some(record) = kv.get(key).await?
@@ -167,7 +175,8 @@ impl Reactor<'_> {
     async fn handle_again(&mut self, mut copy: KeyValue, mut parked: Parked) -> Result<()> {
         let key = std::mem::replace(&mut copy.key, parked.key.clone().into());
         (copy.value, copy.create_revision) = (parked.record.clone().into(), parked.position.revision);
-        // An operator may have corrected the original, and retention may have deleted it.
+        // Prefer the original, which an operator may have corrected. Use the parked copy if
+        // retention has deleted it.
         let original = self.streams.client.kv().get(&parked.key).await?;
         let reactions = match self.streams.decode(&original.unwrap_or(copy)) {
             Ok(event) => self.call_through_outages(&event, self.saved.attempts).await?,
@@ -199,7 +208,8 @@ impl Reactor<'_> {
         }
     }
 
-    /// Stores the reactions and the position `next`, together with `also`.
+    /// Stores the reactions and the position `next` in one transaction, together with the
+    /// operations of `also`.
     async fn store(&mut self, next: Position, appends: &Appends, also: Txn) -> Result<()> {
         let streams = self.streams;
         let checkpoint = Checkpoint::at(next);
@@ -229,7 +239,7 @@ impl Reactor<'_> {
         let parked = Parked {
             position: *at,
             key: String::from_utf8_lossy(&kv.key).into_owned(),
-            // Only records that other programs wrote can be longer.
+            // Truncate the copy. Only a record that another program wrote can exceed this length.
             record: String::from_utf8_lossy(&kv.value[..kv.value.len().min(2 * EVENT_BYTES_MAX)]).into_owned(),
             why: why.chars().take(WHY_LETTERS_MAX).collect(),
         };
@@ -241,7 +251,7 @@ impl Reactor<'_> {
     }
 
     /// Stores the checkpoint as part of `txn`, and returns whether the comparisons of `txn` held.
-    /// Waits out refusals such as a full state or a missing right.
+    /// Keeps retrying after refusals, such as a full state or a missing permission.
     async fn save(&mut self, checkpoint: Checkpoint, txn: Txn) -> Result<bool> {
         let mut failures = 0;
         loop {
@@ -251,7 +261,8 @@ impl Reactor<'_> {
             };
             (self.report)(Some(error.into()));
             if self.saved.attempts > 0 {
-                // Restarts during this wait are not the event's fault, and must not park it.
+                // Reset the recorded attempts, so that restarts during this wait don't park the
+                // event.
                 self.try_save(Checkpoint::at(self.saved.position), Txn::new()).await?;
             }
             failures += 1;

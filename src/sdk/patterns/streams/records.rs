@@ -6,11 +6,13 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use super::event::{EVENTS_MAX, Expected};
 use crate::error::{Error, Result};
 
-/// Versions are padded so that their keys sort by number. This lasts 30 years at 1000 a second.
+/// Versions are zero-padded so that their keys sort by number. Twelve digits last 30 years at 1000
+/// events a second.
 const VERSION_DIGITS: usize = 12;
-/// Bounds every range of versions.
+/// The upper bound of every range of versions.
 pub(super) const VERSION_END: u64 = 10_u64.pow(VERSION_DIGITS as u32) - 1;
-/// A checkpoint never grows, so that a consumer can advance while the state is full.
+/// Checkpoints are padded to this size. They never grow, so a consumer can advance while the
+/// cluster's state is full.
 const CHECKPOINT_BYTES: usize = 96;
 
 /// Builds and parses the keys of one store.
@@ -65,7 +67,8 @@ impl Keys {
     /// Extends a transaction so that it appends `values` if the stream is at version `last`.
     pub(super) fn append(&self, txn: Txn, stream: &str, last: u64, values: &[String]) -> Txn {
         let key = |offset| self.event(stream, last.saturating_add(offset));
-        // A range, because retention may have deleted version 1 of a stream that is not new.
+        // Require that no later version exists at all. Checking only the next one isn't enough,
+        // because retention may have deleted it.
         let mut txn = txn.when(Compare::absent(key(1)).each_below(format!("{}{stream}/:", self.events())));
         if last > 0 {
             txn = txn.when(Compare::exists(key(0)));
@@ -79,11 +82,11 @@ impl Keys {
 pub struct Position {
     /// A revision of the cluster.
     pub revision: Revision,
-    /// Counts the events of that revision in the order of their keys, from 0.
+    /// The event's index among those of that revision, in key order, from 0.
     pub index: usize,
 }
 
-/// The record `at/CONSUMER`.
+/// A consumer's stored position, under `at/CONSUMER`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 pub(super) struct Checkpoint {
     #[serde(flatten)]
@@ -109,11 +112,11 @@ impl Checkpoint {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Parked {
-    /// Its place in the order of all events.
+    /// The event's place in the order of all events.
     pub position: Position,
-    /// Its key, which ends with stream and version.
+    /// The event's key, which ends with its stream and version.
     pub key: String,
-    /// A copy of its record, since retention may delete the original.
+    /// A copy of the event's record, because retention may delete the original.
     pub record: String,
     /// The last failure.
     pub why: String,

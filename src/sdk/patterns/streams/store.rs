@@ -15,11 +15,12 @@ use crate::{
     names::{check_id, check_name},
 };
 
-/// Events in one read. The cluster counts every key of a range, so reads ask for short ranges.
+/// Maximum number of events in one read. The cluster counts every key of a range, so reads ask for
+/// short ranges.
 pub(super) const PAGE: u64 = 1000;
-/// Bounds the memory for versions that were seen. A missing one costs two more requests.
+/// Maximum number of cached stream versions. A cache miss costs two more requests.
 const HINTS_MAX: usize = 10_000;
-/// Enough that different streams rarely wait for each other.
+/// The number of append queues: enough that different streams rarely share one.
 const QUEUES: usize = 256;
 
 /// A store of streams of events, under one name. Cheap to clone.
@@ -37,11 +38,13 @@ pub struct Streams {
 #[derive(Debug)]
 struct Shared {
     keys: Keys,
-    /// Numbers the appends, so that the client can repeat them after a change of leader.
+    /// The session that gives appends their sequence numbers, so that the client can retry them
+    /// after a leader change.
     session: Mutex<Option<Session>>,
-    /// The last version seen of each stream. Only a guess: the cluster checks every append.
+    /// The last known version of each stream. It may be stale; the cluster checks every append.
     hints: Mutex<BTreeMap<String, u64>>,
-    /// Appends with [`Expected::Any`] take turns here, or all but one would fail in each round.
+    /// Serializes the appends to a stream that use [`Expected::Any`]. Run concurrently, all but one
+    /// would conflict in each round.
     queues: Vec<tokio::sync::Mutex<()>>,
 }
 
@@ -109,7 +112,8 @@ impl Streams {
             match self.client.kv().get_with(rest.descending().limit(1).keys_only()).await?.kvs.first() {
                 Some(last) => return Ok(self.remember(stream, keys.parse(&last.key)?.1)),
                 None if from == 0 => return Ok(self.remember(stream, 0)),
-                // A restored backup or a deletion has made the hint too high.
+                // The cached version is too high, because of a restore or a deletion. Search from
+                // the start.
                 None => from = 0,
             }
         }
@@ -214,7 +218,7 @@ impl Streams {
         self.client.kv().get_with(range).await?.kvs.iter().map(|kv| self.decode(kv)).collect()
     }
 
-    /// Sends a transaction with at most one effect, and returns whether its comparisons held.
+    /// Sends a transaction that is applied at most once, and returns whether its comparisons held.
     async fn write(&self, txn: Txn) -> Result<bool> {
         let mut answer = self.session().await?.kv().txn(txn.clone()).await;
         if matches!(answer, Err(ClientError::SessionLost { .. })) {
@@ -259,7 +263,7 @@ impl Streams {
         options: fn(GetOptions) -> GetOptions,
         mut visit: impl FnMut(&KeyValue) -> Result<()>,
     ) -> Result<()> {
-        // `0` is the byte after the slash.
+        // The range ends after the prefix, because `0` follows `/` in ASCII.
         let (mut from, end) = (prefix.as_bytes().to_vec(), format!("{}0", prefix.trim_end_matches('/')));
         loop {
             let page = self.client.kv().get_with(options(GetOptions::range(&from, &end))).await?;
@@ -269,7 +273,8 @@ impl Streams {
         }
     }
 
-    /// Reads the stream's version, which refreshes its hint, and compares it with the expected one.
+    /// Reads the stream's version, which refreshes the cache, and fails if it isn't the expected
+    /// one.
     pub(super) async fn require(&self, stream: &str, expected: Expected) -> Result<()> {
         let actual = self.version(stream).await?;
         match expected.version() {

@@ -19,7 +19,8 @@ impl Streams {
         check_name(&self.keys().name)?;
         let mut streams = BTreeMap::new();
         let add = |kv: &KeyValue| {
-            // A stray key must not stop retention. Consumers park it, which reports it.
+            // Skip malformed keys, so that they can't stop retention. Consumers report such a key
+            // by parking it.
             if let Ok((stream, version)) = self.keys().parse(&kv.key) {
                 let versions = streams.entry(stream.to_owned()).or_insert(version..=version);
                 *versions = *versions.start()..=version;
@@ -79,8 +80,8 @@ impl Streams {
         Ok(parked)
     }
 
-    /// Asks a consumer to handle a parked event again, after the events that it has handled since.
-    /// The event stays parked until the handler succeeds. Returns whether it was parked.
+    /// Asks a consumer to handle a parked event again, out of its original order. The event stays
+    /// parked until the handler succeeds. Returns whether it was parked.
     pub async fn redeliver(&self, consumer: &str, position: Position) -> Result<bool> {
         self.check("consumer", consumer)?;
         let keys = self.keys();

@@ -1,7 +1,7 @@
 //! Takes one call through the breaker, the limits and the balancer.
 //!
-//! The rate's token is taken last, after any wait, so that admitted calls can't pile up and start
-//! together.
+//! The rate limiter's token is taken last, after any wait, so that admitted calls can't pile up and
+//! start together.
 
 use std::{
     convert::Infallible,
@@ -30,7 +30,8 @@ pub enum CallError<E = Infallible> {
     /// The breaker is open.
     #[error("the circuit breaker is open")]
     Open,
-    /// A limit left no room within the wait, or this process has no session to share it through.
+    /// A limit had no capacity within the wait, or this process has no session and so no share of
+    /// the limit.
     #[error("the limit on calls is reached, or the cluster that shares it is unreachable")]
     Full,
     /// No instance is ready.
@@ -86,7 +87,7 @@ impl Permit {
         &self.target.address
     }
 
-    /// Tells the breaker and the balancer how the call went. Only the first report counts.
+    /// Reports the call's outcome to the breaker and the balancer. Only the first report counts.
     pub fn record(&mut self, succeeded: bool) {
         if let Some(ticket) = self.ticket.take() {
             let now = Instant::now();
@@ -147,7 +148,8 @@ enum Admission {
 }
 
 pub(super) async fn admit(shared: &Arc<Shared>, tried: &[Address]) -> Result<Permit, CallError> {
-    // A caller that spins on refusals would otherwise starve the background task on its thread.
+    // Yield regularly. A caller that retries refusals in a tight loop would otherwise starve the
+    // background task on its thread.
     #[cfg(not(madsim))]
     tokio::task::coop::consume_budget().await;
     if shared.settings.at_once.is_none()
@@ -156,11 +158,12 @@ pub(super) async fn admit(shared: &Arc<Shared>, tried: &[Address]) -> Result<Per
     {
         return Ok(permit);
     }
-    // Boxed, so that the future of a call that passes at once stays small.
+    // Box the slow path, so that the future stays small for calls that pass at once.
     Box::pin(wait_for_limits(shared, tried)).await
 }
 
-/// Checks all but the limits, and takes nothing.
+/// Checks the breaker, the balancer and the retry budget, without consuming anything. The limits
+/// are checked separately.
 fn check(state: &mut State, tried: &[Address], now: Instant) -> Result<(Ticket, Choice), CallError> {
     let ticket = state.circuit.ticket(now).ok_or(CallError::Open)?;
     let choice = state.balancer.choose(tried, now).ok_or(CallError::Nobody)?;

@@ -1,6 +1,7 @@
 //! The task behind an upstream: two watches, and a session for the breaker and the limits.
 //!
-//! It reads events and not a `View`, because it must see an instance drain just before it leaves.
+//! It handles single events instead of using a `View`, because it must see that an instance started
+//! draining just before it left.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -21,7 +22,7 @@ use super::{
 use crate::service::{CLOSE_TIME_MAX, RETRY_PAUSE};
 
 const PROGRESS: Duration = Duration::from_secs(1);
-/// Calls stop waiting for a first snapshot that breaks off for this long.
+/// If the first snapshot stalls for this long, waiting calls fail.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(10);
 const SLOT_SWEEP: Duration = Duration::from_secs(2);
 
@@ -46,7 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<()>) {
         state.session.take()
     };
     shared.changed.notify_waiters();
-    // The guards in `work` outlive this, so that one write releases all claims.
+    // Close the session before `work` drops its guards, so that one write releases all claims.
     if let Some(session) = session {
         let _ = timeout(CLOSE_TIME_MAX, session.close()).await;
     }
@@ -70,7 +71,7 @@ async fn follow(shared: &Shared, source: Source, prefix: String, apply: fn(&Shar
     }
 }
 
-/// Applies each item of one watch, and a snapshot only once it is complete.
+/// Applies each item of one watch. A snapshot is buffered until it is complete.
 async fn watch_until_error(
     shared: &Shared,
     source: Source,
@@ -162,11 +163,12 @@ async fn keep_session(shared: &Shared) {
 
 async fn open_session(shared: &Shared, is_first: bool) -> Result<Session> {
     if let Some(at_once) = shared.settings.at_once {
-        // Only a starting process changes the number, so an old one can't undo a deploy.
+        // Overwrite the stored number of permits only at startup, so that an old process that
+        // reconnects can't undo a deployment's change.
         let stored = shared.client.locks().describe(shared.key(SLOTS), 1).await?.permits;
         if stored.is_none_or(|stored| is_first && stored != at_once) {
             match shared.client.locks().set_permits(shared.key(SLOTS), Some(at_once)).await {
-                // The number in the claims counts then.
+                // If the number can't be stored, the one in the claims applies.
                 Err(error) if matches!(error.kind(), "LEVEL_TOO_LOW" | "STATE_FULL") => {}
                 other => other?,
             }
@@ -209,7 +211,8 @@ fn set_session(shared: &Shared, session: Option<Session>) {
 async fn sweep_slots(shared: &Shared, session: &Session) {
     loop {
         sleep(SLOT_SWEEP).await;
-        // In this order: a call that begins after the check has none of these claims.
+        // List the claims before checking that no call is in flight. A call that begins after the
+        // check then owns none of them.
         let claims = shared.own_claims(SLOTS, session);
         if shared.slot_claims.available_permits() == shared.settings.slot_claims_max() {
             shared.release_strays(SLOTS, session, claims);

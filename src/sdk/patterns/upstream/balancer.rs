@@ -1,4 +1,5 @@
-//! Picks the instance for a call: the less busy of the next two, in the best group that has any.
+//! Picks the instance for a call: the less busy of the next two in round-robin order, from the best
+//! group that has any.
 
 use std::{
     collections::BTreeMap,
@@ -18,9 +19,10 @@ use tokio::time::Instant;
 
 use crate::service::{Health, Instance, TTL_DEFAULT};
 
-/// After this many failures in a row, an instance gets calls only if no other one can.
+/// After this many failures in a row, an instance is ejected: it gets calls only if no other is
+/// available.
 const FAILURES_MAX: u32 = 3;
-/// Such an instance gets one call this often, to show whether it works again.
+/// An ejected instance gets one call at this interval, to test whether it has recovered.
 const EJECTION: Duration = Duration::from_secs(5);
 
 /// The address of an instance, as it was registered. It dereferences to `str`.
@@ -48,7 +50,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// An instance, and how this process's calls to it went.
+/// An instance, with this process's counts of calls in flight and of failures.
 pub(super) struct Target {
     pub address: Address,
     pub in_flight: AtomicU32,
@@ -92,7 +94,8 @@ struct Entry {
     instance: Instance,
     token: Token,
     target: Arc<Target>,
-    /// Set once its claim has vanished.
+    /// Set once the instance's claim has vanished: the time until which it is kept as a last
+    /// resort.
     kept_until: Option<Instant>,
 }
 
@@ -102,9 +105,10 @@ pub(super) struct Choice(usize, usize);
 
 pub(super) struct Balancer {
     zone: Option<String>,
-    /// By the key of their claim.
+    /// The instances, keyed by their claim's key.
     entries: BTreeMap<Bytes, Entry>,
-    /// Ready in this zone, ready elsewhere, and vanished without draining.
+    /// The groups in order of preference: ready in this zone, ready elsewhere, and vanished without
+    /// draining.
     groups: [Vec<Arc<Target>>; 3],
     next: [usize; 3],
 }
@@ -121,14 +125,16 @@ impl Balancer {
         let is_new = before.is_none();
         let target = before.filter(|target| *target.address == instance.address);
         let target = target.unwrap_or_else(|| Target::new(&instance.address));
-        // An instance that is back must not remain a last resort after it has drained.
+        // Forget vanished entries with this address. Otherwise they would keep the instance as a
+        // last resort after it drains.
         if is_new {
             self.entries.retain(|_, entry| entry.kept_until.is_none() || entry.instance.address != instance.address);
         }
         self.entries.insert(kv.key.clone(), Entry { instance, token: kv.create_revision, target, kept_until: None });
     }
 
-    /// Keeps a ready instance for one more TTL: it may only be cut off from the cluster.
+    /// Handles a vanished claim. A ready instance is kept for one more TTL, because it may only be
+    /// partitioned from the cluster.
     pub fn remove(&mut self, key: &[u8], now: Instant) {
         let Some(Entry { instance, kept_until, .. }) = self.entries.get_mut(key) else { return };
         let ttl = instance.ttl_ms.map_or(TTL_DEFAULT, |ms| Duration::from_millis(ms.into()));
@@ -142,10 +148,12 @@ impl Balancer {
         kvs.iter().for_each(|kv| self.put(kv));
     }
 
-    /// Applies the changes. Only a message of the cluster leads here, so an outage expires nothing.
+    /// Rebuilds the groups, and drops expired entries. It runs only on a message from the cluster,
+    /// so nothing expires during an outage.
     pub fn regroup(&mut self, now: Instant) {
         self.entries.retain(|_, entry| entry.kept_until.is_none_or(|until| now < until));
-        // Of several claims for an address, the newest living one counts.
+        // If an address has several claims, use the newest one, and prefer live claims to vanished
+        // ones.
         let mut entries: Vec<_> = self.entries.values().collect();
         entries.sort_by_key(|entry| (entry.kept_until.is_none(), entry.token));
         let newest: BTreeMap<_, _> = entries.into_iter().map(|entry| (&entry.instance.address, entry)).collect();
@@ -176,7 +184,7 @@ impl Balancer {
         })
     }
 
-    /// Takes the target that was just chosen, and moves the turn past it.
+    /// Takes the chosen target, and advances the group's round-robin position past it.
     pub fn take(&mut self, Choice(group, index): Choice) -> Arc<Target> {
         self.next[group] = index + 1;
         self.groups[group][index].clone()

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::records::{Force, Verdict};
 
-/// Fewer recent calls say too little to open a breaker or to vote.
+/// The minimum number of recent calls before a process opens its breaker or votes.
 const CALLS_MIN: u64 = 20;
 const WINDOW_SECONDS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(WINDOW_SECONDS as u64);
@@ -26,7 +26,7 @@ pub enum Breaker {
     ForcedClosed,
 }
 
-/// The one call that the holder of the lock `probe` lets through.
+/// The state of the single test call that the holder of the lock `probe` lets through.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Probe {
     None,
@@ -38,13 +38,14 @@ pub(super) enum Probe {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Normal,
-    /// Tests the service for this process.
+    /// A test call that decides on this process's breaker.
     Trial,
-    /// Tests it for the fleet.
+    /// A test call that decides on the fleet's breaker.
     Probe,
 }
 
-/// Permission for one call. Its result counts only in the epoch in which it began.
+/// Permission for one call. Its result is ignored if the breaker's epoch has changed since it was
+/// issued.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ticket {
     kind: Kind,
@@ -65,13 +66,14 @@ pub(super) struct Circuit {
     window: [Second; WINDOW_SECONDS],
     epoch: u64,
     forced: Force,
-    /// Without a session nobody can probe for this process, so it decides alone.
+    /// Without a session this process takes no part in the fleet's probes, so it tests the service
+    /// by itself.
     has_session: bool,
     /// The last time at which this process had enough calls to vote.
     busy_at: Option<Instant>,
     pub is_open_here: bool,
     pub verdict: Verdict,
-    /// The end of an open breaker's wait.
+    /// When an open breaker may let a test call through.
     pub retry_at: Instant,
     pub probe: Probe,
     /// Whether a call was refused since the last verdict or probe.
@@ -107,7 +109,8 @@ impl Circuit {
         }
     }
 
-    /// Checks whether a call may pass. [`Self::begin`] follows if the limits agree.
+    /// Checks whether the breaker lets a call pass. If the limits admit it too, the caller must
+    /// call [`Self::begin`].
     pub fn ticket(&mut self, now: Instant) -> Option<Ticket> {
         let kind = match self.state() {
             Breaker::Closed | Breaker::ForcedClosed => Kind::Normal,
@@ -163,12 +166,12 @@ impl Circuit {
         }
     }
 
-    /// Forgets all calls so far, and starts the wait again.
+    /// Opens or closes the local breaker, clears the window of recent calls, and restarts the wait.
     fn restart(&mut self, is_open_here: bool, now: Instant) {
         self.is_open_here = is_open_here;
         self.window = Default::default();
         self.retry_at = now + self.open_for;
-        // A caller remains one while a breaker holds its calls back.
+        // Keep counting this process as a caller, although an open breaker blocks its calls.
         self.busy_at = self.busy_at.map(|_| now);
         self.end_probe();
     }
@@ -179,7 +182,7 @@ impl Circuit {
         self.has_demand = false;
     }
 
-    /// Applies the records of the cluster.
+    /// Applies the operator's override and the fleet's verdict, as read from the cluster.
     pub fn observe(&mut self, forced: Force, verdict: Verdict, now: Instant) {
         if std::mem::replace(&mut self.forced, forced) != forced {
             self.restart(false, now);
@@ -195,7 +198,7 @@ impl Circuit {
         self.end_probe();
     }
 
-    /// Ends the vote of a process that has stopped calling.
+    /// Stops counting this process as a caller or voter once it has made no calls for a while.
     pub fn expire(&mut self, now: Instant) {
         match self.state() {
             Breaker::OpenHere if now > self.retry_at + WINDOW => self.restart(false, now),

@@ -9,9 +9,9 @@ pub(super) struct Bucket {
     per_second: f64,
     tokens: f64,
     filled: Instant,
-    /// Calls that passed since the keeper of the parts last looked.
+    /// The calls that have passed since the last review of the rate's parts.
     pub taken: u64,
-    /// Whether a call found it empty since then.
+    /// Whether a call has found the bucket empty since the last rebalancing.
     pub was_short: bool,
 }
 
@@ -40,8 +40,8 @@ impl Bucket {
         Ok(())
     }
 
-    /// Changes the rate. A new part brings no tokens, and a released one takes its tokens along:
-    /// otherwise the fleet's buckets together could hold more than one second's calls.
+    /// Changes the rate. A higher rate adds no tokens, and a lower rate removes tokens in
+    /// proportion. Otherwise the fleet's buckets together could hold more than one second's calls.
     pub fn set_rate(&mut self, per_second: f64, now: Instant) {
         self.fill(now);
         let before = std::mem::replace(&mut self.per_second, per_second);
@@ -54,9 +54,10 @@ impl Bucket {
 }
 
 const CALLS_PER_RETRY: u32 = 10;
-/// A new process gets the retries of this many calls in advance, for instances that are dead.
+/// A new process starts with the retry budget of this many calls, so that it can get past dead
+/// instances at once.
 const ADVANCE_CALLS: u32 = 100;
-/// Older calls earn nothing, or a long good time would pay for a storm of retries.
+/// Caps the saved budget. Otherwise a long healthy period would allow a storm of retries.
 const SAVED_CALLS_MAX: u32 = 1000;
 
 /// Keeps retries to a tenth of all calls.
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_come_empty_and_leave_with_their_tokens() {
+    fn a_higher_rate_adds_no_tokens_and_a_lower_one_removes_some() {
         let start = Instant::now();
         let mut bucket = Bucket::new(100.0, start);
         assert_eq!(bucket.take(start), Err(Duration::from_millis(10)));

@@ -41,9 +41,9 @@ use crate::{
     names::check_name,
 };
 
-/// A repeated call tries the first instance and two others.
+/// Maximum number of attempts of a retried call: the first instance and two others.
 const ATTEMPTS_MAX: usize = 3;
-/// Every caller's watch receives the reason.
+/// Maximum length of an override's reason, which every caller's watch receives.
 const REASON_BYTES_MAX: usize = 1024;
 
 /// The settings of an [`Upstream`], from [`Upstream::to`].
@@ -80,8 +80,8 @@ impl UpstreamBuilder {
         self
     }
 
-    /// Limits the concurrent calls of the whole fleet. Each call then costs two writes. The number
-    /// of the process that started last counts for all.
+    /// Limits the concurrent calls of the whole fleet. Each call then costs two writes. If
+    /// processes disagree, the limit of the most recently started one applies to all.
     pub fn at_once(mut self, calls: u32) -> Self {
         self.settings.at_once = Some(calls);
         self
@@ -158,7 +158,7 @@ impl Upstream {
     ///
     /// # Errors
     /// Invalid settings, a refusal such as a missing right, or a cluster that has never answered.
-    /// The upstream keeps trying after the last two.
+    /// The upstream keeps trying unless the settings are invalid.
     pub async fn ready(&self) -> Result<()> {
         self.shared.started().await?;
         self.shared.state.lock().refusal.clone().map_or(Ok(()), Err)
@@ -221,8 +221,9 @@ impl Upstream {
         self.shared.state.lock().circuit.state()
     }
 
-    /// Returns the time since the cluster last confirmed the lists, once that is more than 3 s.
-    /// From the first call on, the upstream also reads once a second to notice a lost majority.
+    /// Returns the time since the cluster last confirmed the upstream's state, if that is more than
+    /// 3 s. After the first call of this method, the upstream also reads once a second to notice a
+    /// lost quorum.
     pub fn behind(&self) -> Option<Duration> {
         self.shared.wants_contact.notify_one();
         let unconfirmed = Some(self.shared.contact.silence()).filter(|silence| *silence > SILENCE_MAX);

@@ -1,10 +1,11 @@
-//! Keeps this process's parts of the fleet's rate, which are claims on a semaphore of 100.
+//! Manages this process's parts of the fleet's rate. Each part is a claim on a semaphore with 100
+//! permits.
 //!
-//! A rate below 100 has only as many parts as calls a second, and only that many of the oldest
-//! claims count. So each part's bucket can hold a whole call.
+//! A rate below 100 calls a second has only one part per call, and only that many of the oldest
+//! claims count. So each part is worth at least one whole call a second.
 //!
 //! Invariant: the bucket's rate is lowered before a claim is released, and raised only after the
-//! watch shows the claim among those that count. A claim's place in the queue only improves.
+//! watch shows the claim among those that count. A claim never moves back in the queue.
 
 use std::{collections::BTreeMap, future::poll_fn, task::Poll, time::Duration};
 
@@ -19,7 +20,7 @@ use super::{
 use crate::service::RETRY_PAUSE;
 
 const PARTS_MAX: u32 = 100;
-/// A process compares its parts with its calls this often.
+/// How often a process compares its parts with its actual call rate.
 const REVIEW: Duration = Duration::from_secs(2);
 /// With more processes than parts, each keeps a part this long and then queues again.
 const TURN: Duration = Duration::from_secs(3);
@@ -28,24 +29,25 @@ struct Keeper<'a> {
     shared: &'a Shared,
     session: &'a Session,
     per_second: u32,
-    /// The parts of the whole rate.
+    /// The number of parts that the fleet's rate is divided into.
     parts: usize,
     held: BTreeMap<Token, LockGuard>,
     pending: Vec<BoxFuture<'static, Result<LockGuard>>>,
     wanted: usize,
     short_at: Instant,
     reviewed_at: Instant,
-    /// Set while this process has a part that counts.
+    /// Since when this process has held a part that counts, if it does.
     holding_since: Option<Instant>,
 }
 
 /// The claims on the semaphore, as the watch shows them.
 struct Queue {
-    /// The parts that count. During a deploy that changes the rate, the lower number applies.
+    /// The number of parts that count. During a deployment that changes the rate, the lower rate
+    /// applies.
     parts: usize,
     /// The tokens of the claims that count, in order.
     counting: Vec<Token>,
-    /// For each other process, its claims, waiting ones included.
+    /// The number of claims of each other process, including waiting ones.
     others: Vec<usize>,
     has_own_claim: bool,
 }
@@ -177,8 +179,8 @@ impl Keeper<'_> {
     }
 }
 
-/// The most that a process may claim: all that the others leave, or an even share of the parts
-/// that modest processes leave.
+/// The most parts that a process may claim, by max-min fairness: processes that want few parts keep
+/// them, and the rest is split evenly.
 fn fair_share(parts: usize, others: &[usize]) -> usize {
     let fits = |share: &usize| share + others.iter().map(|claims| claims.min(share)).sum::<usize>() <= parts;
     (1..=parts).take_while(fits).last().unwrap_or(1)

@@ -33,7 +33,7 @@ pub enum Force {
 pub struct UpstreamStatus {
     /// The operator's override.
     pub forced: Force,
-    /// The reason given for it.
+    /// The reason given for the override.
     pub reason: String,
     /// Whether the callers have opened the fleet's breaker.
     pub is_open: bool,
@@ -45,7 +45,7 @@ pub struct UpstreamStatus {
     pub at_once: Option<u32>,
     /// Calls that hold one of those slots.
     pub in_flight: u64,
-    /// The lowest rate of the living processes that have one.
+    /// The lowest rate of the live processes that have one.
     pub per_second: Option<u32>,
 }
 
@@ -76,7 +76,8 @@ pub(super) fn forced_record(state: Force, reason: &str) -> Option<Vec<u8>> {
     serde_json::to_vec(&Switch { state, reason: reason.to_owned() }).ok().filter(|_| state != Force::Auto)
 }
 
-/// Both records have the same size, so that a full state can't keep a breaker open.
+/// Encodes a verdict. Both values have the same size, so that a full state can't keep a breaker
+/// from closing.
 pub(super) fn verdict_record(is_open: bool) -> &'static str {
     if is_open { r#"{ "state":"open" }"# } else { r#"{"state":"closed"}"# }
 }

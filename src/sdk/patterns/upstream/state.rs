@@ -22,13 +22,16 @@ use crate::{
     service::{TTL_DEFAULT, check_address, is_lasting},
 };
 
-/// A session holds at most 10 000 claims, and each call in flight or waiting is one.
+/// The largest `at_once`. A session holds at most 10 000 claims, and each call in flight or waiting
+/// needs one.
 const AT_ONCE_MAX: u32 = 8192;
-/// Calls of one process that may wait for a slot. Each costs two writes, even if it gives up.
+/// Maximum number of one process's calls that wait for a slot. Each costs two writes, even if it
+/// gives up.
 const SLOT_WAITERS_MAX: usize = 256;
-/// Longer waits are mistakes, and could overflow the clock.
+/// The longest wait. A longer one is surely a mistake, and could overflow the clock.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Watches confirm their state every second.
+/// After this much silence the state counts as stale. Watches normally report progress every
+/// second.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default)]
@@ -99,9 +102,9 @@ pub(super) enum Source {
 pub(super) struct State {
     pub balancer: Balancer,
     pub circuit: Circuit,
-    /// Filled by this process's parts of the fleet's rate.
+    /// The token bucket that this process's parts of the fleet's rate fill.
     pub bucket: Bucket,
-    /// Used while there is no session.
+    /// The token bucket that is used while there is no session.
     pub local_bucket: Bucket,
     pub retries: RetryBudget,
     pub session: Option<Session>,
@@ -130,9 +133,9 @@ pub(super) struct Shared {
     pub client: Client,
     pub settings: Settings,
     pub state: Mutex<State>,
-    /// Never locked while `state` is.
+    /// Lock order: never lock this while holding `state`.
     pub records: Mutex<Records>,
-    /// Wakes calls that wait for the start or for the rate.
+    /// Wakes calls that wait for startup or for the rate limit.
     pub changed: Notify,
     /// Wakes the keeper of the rate's parts.
     pub parts_changed: Notify,
@@ -141,7 +144,8 @@ pub(super) struct Shared {
     /// Bounds this process's claims on `slots`.
     pub slot_claims: Arc<Semaphore>,
     pub contact: Contact,
-    /// Starts the reads of `contact`, which most programs never need.
+    /// Starts the quorum checks of `contact`. They run only on demand, because most programs never
+    /// need them.
     pub wants_contact: Notify,
 }
 
@@ -196,7 +200,7 @@ impl Shared {
         }
     }
 
-    /// Records an answer of a source. After its first success, errors no longer stop calls.
+    /// Records a source's startup result. After its first success, its errors no longer fail calls.
     pub fn answered(&self, source: Source, answer: ringfence_client::Result<()>) {
         let works_alone = self.settings.addresses.is_some() && self.settings.local_per_second.is_some();
         let answer = answer.or_else(|error| if works_alone && !is_lasting(&error) { Ok(()) } else { Err(error) });
@@ -207,7 +211,7 @@ impl Shared {
         }
     }
 
-    /// Keeps and logs an error of the background task, unless an outage explains it.
+    /// Stores and logs a permanent error of the background task. Ignores the errors of an outage.
     pub fn refused(&self, error: ringfence_client::Error) {
         if is_lasting(&error) && self.state.lock().refusal.replace(error.clone().into()).is_none() {
             tracing::warn!(upstream = self.settings.name, %error, "the cluster refuses this caller");
@@ -230,7 +234,8 @@ impl Shared {
     }
 }
 
-/// The period of a session's housekeeping, 90 to 110 ms, so that processes don't act in step.
+/// The period of a session's housekeeping. It varies from 90 to 110 ms by session, so that
+/// processes don't act in lockstep.
 pub(super) fn tick(session: &Session) -> Duration {
     Duration::from_millis(90 + crate::task::hash(session.id(), 0) % 21)
 }

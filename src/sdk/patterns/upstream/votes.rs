@@ -12,11 +12,11 @@ use super::{
 };
 use crate::service::RETRY_PAUSE;
 
-/// The holder of `probe` hands on if it has no call within this time.
+/// The holder of the lock `probe` releases it if it has no call to test with in this time.
 const OFFER_TIME_MAX: Duration = Duration::from_secs(5);
-/// It also hands on if its call hangs.
+/// The holder of the lock `probe` also releases it if its test call takes this long.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(30);
-/// Idle processes and the last prober wait this much longer, so that the others come first.
+/// An extra delay for idle processes and for the last prober, so that other processes probe first.
 const HANDICAP: Duration = Duration::from_millis(500);
 
 struct Voter<'a> {
@@ -24,9 +24,10 @@ struct Voter<'a> {
     session: &'a Session,
     calling: Option<LockGuard>,
     vote: Option<LockGuard>,
-    /// The last time at which `probe` was taken.
+    /// When the lock `probe` was last seen held.
     probed_at: Instant,
-    /// The last verdict that this process wrote. If its probe failed, its network may be at fault.
+    /// The revision of the last verdict that this process wrote. It lets another process probe
+    /// next, because its own network may be why its probe failed.
     own_verdict: Revision,
 }
 
@@ -45,7 +46,8 @@ pub(super) async fn take_part(shared: &Shared, session: &Session) {
 }
 
 impl Voter<'_> {
-    /// Forgets claims that the cluster has lost, and releases those that this process doesn't hold.
+    /// Drops the guards of claims that are gone from the cluster, and releases this session's
+    /// claims that have no guard.
     fn reconcile(&mut self) {
         for (lock, guard) in [(CALLING, &mut self.calling), (OPEN, &mut self.vote), (PROBE, &mut None)] {
             drop(guard.take_if(|guard| self.shared.records.lock().has_lost(guard.claim())));
@@ -69,7 +71,8 @@ impl Voter<'_> {
         } else if self.calling.is_none() {
             self.calling = Some(shared.lock(CALLING, session).shared().try_acquire().await?);
             shared.state.lock().refusal = None;
-            // The vote waits for the next tick, so that callers that began together all count.
+            // Vote only at the next tick, so that callers that started together have all registered
+            // by then.
             return Ok(());
         }
         if !is_open_here || verdict.is_open {
@@ -80,7 +83,8 @@ impl Voter<'_> {
         } else if !shared.records.lock().has_majority_against(verdict.revision) {
             return Ok(());
         }
-        // One linearizable read after the claim: the last process to vote sees all votes.
+        // Count the votes in a linearizable read after claiming, so that the last process to vote
+        // sees all of them.
         let claims = shared.client.kv().get_with(GetOptions::range(shared.key(CALLING), shared.key(PROBE))).await?;
         let mut records = Records::new(&shared.settings.name);
         records.extend(claims.kvs);
@@ -103,7 +107,8 @@ impl Voter<'_> {
         Ok(())
     }
 
-    /// Returns the revision of the open verdict if it is this process's turn to test it.
+    /// Returns the revision of the verdict that opened the breaker, if it is this process's turn to
+    /// probe.
     fn due_verdict(&mut self) -> Option<Revision> {
         let now = Instant::now();
         if self.shared.records.lock().claims(PROBE).next().is_some() {
@@ -125,7 +130,7 @@ impl Voter<'_> {
             Err(Error::LockHeld { .. }) => return Ok(()),
             other => other?,
         };
-        // The watch may not show the last holder's verdict yet.
+        // Reread the verdict, because the watch may not show the previous prober's write yet.
         let stored = self.shared.client.kv().get(self.shared.key(VERDICT)).await?;
         if stored.is_none_or(|kv| kv.mod_revision != verdict) {
             return Ok(());

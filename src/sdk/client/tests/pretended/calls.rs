@@ -34,7 +34,7 @@ async fn concurrent_calls_are_batched() {
 }
 
 #[tokio::test]
-async fn a_link_that_breaks_leaves_a_put_unknown_and_has_a_get_repeated() {
+async fn a_broken_link_leaves_a_put_unknown_and_retries_a_get() {
     let mut front = Front::new().await;
     let mut open = None;
     // The connection closes, or the member ends the link with a status. Neither answers a call.
@@ -76,7 +76,7 @@ async fn a_large_request_is_made_over_grpc() {
 const SENT_MAX: usize = 2048;
 
 #[tokio::test]
-async fn a_member_gets_no_more_calls_at_a_time_than_it_takes() {
+async fn the_client_respects_the_members_limit_of_concurrent_calls() {
     let mut front = Front::new().await;
     let mut puts: Vec<_> = (0..=SENT_MAX).map(|_| front.put("a")).collect();
     let mut link = front.calls().await;
@@ -90,7 +90,7 @@ async fn a_member_gets_no_more_calls_at_a_time_than_it_takes() {
     assert!(matches!(cancel[0].call, Some(Call::Cancel(_))), "{cancel:?}");
     let gone = calls.pop().unwrap();
     assert_eq!(cancel[0].id, gone.id);
-    // The cancellation made room for one call, and each answer makes room for another.
+    // The cancellation freed a slot for one call, and each answer frees another.
     let mut more = cancel[1..].to_vec();
     if more.is_empty() {
         more = link.next().await.unwrap();
@@ -109,7 +109,7 @@ async fn a_member_gets_no_more_calls_at_a_time_than_it_takes() {
 }
 
 #[tokio::test]
-async fn a_call_that_was_never_sent_is_made_again() {
+async fn a_call_that_was_never_sent_is_retried() {
     let mut front = Front::new().await;
     let puts: Vec<_> = (0..SENT_MAX).map(|_| front.put("a")).collect();
     let mut link = front.calls().await;

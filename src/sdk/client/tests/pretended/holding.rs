@@ -1,5 +1,4 @@
-//! Sessions, locks and latches: kept while they can be, given up when they are dropped, and lost in
-//! time.
+//! Sessions, locks and latches: renewal, release on drop, and timely notice of a loss.
 
 use std::time::Duration;
 
@@ -25,7 +24,7 @@ fn short() -> SessionOptions {
 }
 
 #[tokio::test]
-async fn a_session_is_renewed_over_members_that_die_and_that_hang() {
+async fn a_session_is_renewed_although_members_die_or_hang() {
     let (_world, mut nodes) = cluster();
     let client = client(&nodes).await;
     let options = SessionOptions::new().ttl(Duration::from_secs(3));
@@ -55,9 +54,10 @@ async fn a_session_that_the_cluster_ended_is_lost() {
     assert_eq!(error, Error::SessionLost { session: session.id() });
 }
 
-/// From seed 300638: an abandoned attempt took the lock after its release, and no guard owned it.
+/// An abandoned attempt may claim the lock after its release, when no guard owns it. Simulation
+/// seed 300638 shows this.
 #[tokio::test]
-async fn an_attempt_that_arrives_after_the_release_is_taken_back() {
+async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
@@ -70,7 +70,7 @@ async fn an_attempt_that_arrives_after_the_release_is_taken_back() {
 }
 
 #[tokio::test]
-async fn a_session_that_nobody_renews_lapses_here() {
+async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
     let (_world, mut nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(short()).await.unwrap();
@@ -94,7 +94,7 @@ async fn a_session_is_closed_when_it_is_dropped() {
 }
 
 #[tokio::test]
-async fn closing_twice_is_no_error_and_a_lost_answer_is_none_either() {
+async fn closing_succeeds_when_repeated_or_after_a_lost_response() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
@@ -127,7 +127,7 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
 }
 
 #[tokio::test]
-async fn a_wait_goes_on_elsewhere_and_keeps_its_place() {
+async fn a_wait_moves_to_another_member_and_keeps_its_place() {
     let (world, mut nodes) = cluster();
     let client = client(&nodes).await;
     let holder = client.lock("l").acquire().await.unwrap();
@@ -192,7 +192,7 @@ async fn a_lock_released_by_force_is_lost() {
 }
 
 #[tokio::test]
-async fn a_release_that_is_repeated_knows_its_first_attempt() {
+async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
@@ -210,7 +210,7 @@ async fn a_release_that_is_repeated_knows_its_first_attempt() {
 }
 
 #[tokio::test]
-async fn a_latch_leads_loses_and_stands_again() {
+async fn a_latch_campaigns_again_after_losing_leadership() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let latch = client.latch("e").value("one").start();
@@ -241,7 +241,7 @@ async fn a_latch_leads_loses_and_stands_again() {
 }
 
 #[tokio::test]
-async fn a_latch_that_is_refused_says_so_and_ends() {
+async fn a_refused_latch_ends_with_the_error() {
     let (_world, nodes) = cluster();
     let client = client(&nodes).await;
     for node in &nodes {
@@ -254,7 +254,7 @@ async fn a_latch_that_is_refused_says_so_and_ends() {
 }
 
 #[tokio::test]
-async fn an_observer_goes_on_over_members_that_die() {
+async fn an_observer_survives_members_that_die() {
     let (world, mut nodes) = cluster();
     let client = client(&nodes).await;
     let mut observer = client.election("e").observe();

@@ -1,4 +1,5 @@
-//! Other clusters at the client's addresses: false founders, restores and stray endpoints.
+//! Other clusters that answer at the client's addresses: a member that wrongly founds a new
+//! cluster, restores, and stray endpoints.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,7 +7,8 @@ use bytes::Bytes;
 use ringfence_client::{Client, Error, Loss, RetryPolicy, WatchItem, WatchOptions};
 use ringfence_client_fake::{FakeCluster, Node, builder, client, cluster, no_leader};
 
-/// Longer than any test, so that no regular renewal or expiry can pass for a reaction.
+/// Longer than any test, so that a regular renewal or expiry can't be mistaken for the client's
+/// reaction.
 const TTL: Duration = Duration::from_secs(36_000);
 
 fn first_cluster() -> (Arc<FakeCluster>, Vec<Node>) {
@@ -29,15 +31,17 @@ fn replace_all(nodes: &mut [Node], other: &Arc<FakeCluster>) {
 }
 
 #[tokio::test]
-async fn a_false_founder_costs_no_lock_and_gets_no_write_acknowledged() {
+async fn a_wrongly_founded_cluster_neither_ends_a_lock_nor_acknowledges_a_write() {
     for first_call in ["renew", "write", "release", "claim"] {
         let (own, mut nodes) = first_cluster();
         let client = client(&nodes).await;
         let session = client.open_session(Default::default()).await.unwrap();
         let guard = client.lock("l").session(&session).acquire().await.unwrap();
-        // The client still takes the founder's address for the leader's.
+        // Member 1 now belongs to a new cluster, but the client still has its address as the
+        // leader's.
         nodes[0].replace(&other_cluster(1));
-        // The others refuse at first, so the client tries the founder over a new connection too.
+        // The other members refuse at first, so the client also tries member 1 over a new
+        // connection.
         for (node, call) in
             nodes[1..].iter().flat_map(|node| ["renew", "put", "release", "acquire"].map(|call| (node, call)))
         {
@@ -94,7 +98,7 @@ async fn a_holder_keeps_the_locks_that_a_restore_has_kept_and_loses_the_others_a
 }
 
 #[tokio::test]
-async fn waiters_and_watches_go_on_in_a_new_cluster() {
+async fn waiters_and_watches_continue_in_a_new_cluster() {
     let (own, mut nodes) = first_cluster();
     let client = client(&nodes).await;
     client.kv().put("k", "old").await.unwrap();
@@ -108,7 +112,7 @@ async fn waiters_and_watches_go_on_in_a_new_cluster() {
     }
     let wiped = other_cluster(1);
     wiped.put(&Bytes::from("k"), &Bytes::from("new"), None);
-    // Real clusters never draw the same session ids.
+    // Use up the first session ids: two real clusters would never pick the same ones.
     (0..9).for_each(|_| drop(wiped.close(wiped.open(1))));
     replace_all(&mut nodes, &wiped);
     let guard = waiter.await.unwrap().unwrap();

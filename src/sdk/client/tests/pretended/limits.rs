@@ -6,7 +6,7 @@ use ringfence_client::{Error, Loss};
 use ringfence_client_fake::{client, cluster};
 
 #[tokio::test]
-async fn a_lock_at_its_limit_is_left_to_its_lease_until_it_is_released() {
+async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let limited = |name, ttl| client.lock(name).ttl(ttl).max_hold(Duration::from_millis(1)).acquire();

@@ -14,7 +14,7 @@ async fn a_member_without_links_is_asked_over_grpc() {
 }
 
 #[tokio::test]
-async fn a_port_that_refuses_links_or_says_nothing_to_them_is_asked_over_grpc() {
+async fn the_client_falls_back_to_grpc_if_a_port_refuses_or_ignores_links() {
     for refuses in [true, false] {
         let mut front = Front::new().await;
         let kv = front.client.kv();

@@ -1,4 +1,4 @@
-//! The client against a pretended cluster, whose members fail on demand.
+//! Tests of the client against a fake cluster, whose members fail on demand.
 #![cfg(not(madsim))]
 
 mod calls;

@@ -1,4 +1,4 @@
-//! The pretended members don't know `ProclaimOnce`, like those before version 0.3.0.
+//! Proclaiming through members that lack `ProclaimOnce`, as the fakes and versions before 0.3.0 do.
 
 use ringfence_client_fake::{client, cluster};
 

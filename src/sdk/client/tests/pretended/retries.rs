@@ -19,7 +19,7 @@ async fn writes_go_to_the_leader_and_follow_it() {
         kv.put("a", "1").await.unwrap();
     }
     assert_eq!(nodes[0].calls("put"), 3);
-    // The answer to the next write tells of the new term; then the members are asked.
+    // The next write's response carries the new term, which makes the client look for the leader.
     world.lead(2);
     kv.put("a", "1").await.unwrap();
     while nodes[1].calls("put") == 0 {
@@ -52,7 +52,8 @@ async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
     }
 }
 
-/// From seed 200531: an attempt that had been given up set permits again that were changed since.
+/// An abandoned attempt may arrive late, and overwrite a newer value. Simulation seed 200531 shows
+/// this for a semaphore's permits.
 #[tokio::test]
 async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
     let (_world, nodes) = cluster();
@@ -78,7 +79,7 @@ async fn a_plain_put_that_was_surely_not_done_is_repeated() {
 }
 
 #[tokio::test]
-async fn a_member_that_is_down_is_passed_over() {
+async fn a_member_that_is_down_is_skipped() {
     let (world, mut nodes) = cluster();
     nodes[0].kill();
     // The client never connected to that member, so it knows that nothing was applied there.
@@ -123,8 +124,9 @@ async fn a_write_within_a_session_is_repeated_and_has_one_effect() {
 }
 
 #[tokio::test]
-async fn a_passing_refusal_after_a_lost_answer_leaves_the_outcome_unknown() {
-    // The state remembers the last of these, so the first attempt would have got it, too.
+async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() {
+    // Only `KEY_IS_CLAIM` is final: the cluster stores it for retries, so it proves that the first
+    // attempt failed too.
     for (reason, is_passing) in
         [("STATE_FULL", true), ("FORBIDDEN", true), ("UNIDENTIFIED", true), ("KEY_IS_CLAIM", false)]
     {
@@ -152,7 +154,7 @@ async fn a_read_leaves_a_member_that_hangs() {
 }
 
 #[tokio::test]
-async fn a_write_that_is_made_once_goes_past_members_that_hang() {
+async fn a_write_that_cannot_be_retried_avoids_members_that_hang() {
     let (world, nodes) = cluster();
     for node in &nodes[..2] {
         for call in ["members", "put"] {

@@ -7,7 +7,7 @@ use ringfence_client_fake::{Fault, Node, builder, client, cluster, no_leader};
 use tokio::time::sleep;
 
 #[tokio::test]
-async fn a_wait_without_a_limit_and_a_cleanup_outlast_the_retries_of_a_call() {
+async fn an_unlimited_wait_and_a_cleanup_continue_after_a_call_runs_out_of_attempts() {
     let (cluster, nodes) = cluster();
     let client = builder(&nodes).retry(RetryPolicy { attempts_max: 3, ..Default::default() }).build().unwrap();
     for node in &nodes {
@@ -36,7 +36,7 @@ async fn the_shortest_wait_gets_a_free_lock_and_names_a_held_one() {
 }
 
 #[tokio::test]
-async fn a_silent_or_dead_cluster_is_no_contention() {
+async fn a_silent_or_dead_cluster_is_not_reported_as_contention() {
     let (_cluster, mut nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
@@ -54,7 +54,7 @@ async fn a_silent_or_dead_cluster_is_no_contention() {
 }
 
 #[tokio::test]
-async fn a_wait_leaves_a_silent_member_although_the_first_others_are_silent_too() {
+async fn a_wait_finds_the_only_healthy_member_among_silent_ones() {
     let (cluster, mut nodes) = cluster();
     nodes.extend((4..=5).map(|id| Node::start(id, &cluster)));
     let client = client(&nodes).await;

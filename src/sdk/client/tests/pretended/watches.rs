@@ -1,4 +1,4 @@
-//! A watcher gives every event once, in order, whatever happens to its members.
+//! A watcher delivers every event once and in order, even if streams break or members die.
 
 use bytes::Bytes;
 use ringfence_client::{Error, WatchItem, WatchOptions, Watcher};
@@ -22,7 +22,7 @@ async fn revisions(watcher: &mut Watcher, last: u64) -> Vec<u64> {
 }
 
 #[tokio::test]
-async fn events_come_once_over_streams_that_break() {
+async fn events_arrive_once_although_streams_break() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
@@ -44,7 +44,7 @@ async fn events_come_once_over_streams_that_break() {
 }
 
 #[tokio::test]
-async fn events_come_once_over_members_that_die() {
+async fn events_arrive_once_although_members_die() {
     let (world, mut nodes) = cluster();
     let client = client(&nodes).await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
@@ -61,7 +61,7 @@ async fn events_come_once_over_members_that_die() {
 }
 
 #[tokio::test]
-async fn progress_moves_the_place_to_resume_from() {
+async fn progress_advances_the_resume_revision() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     let options = WatchOptions::prefix("a/").progress(std::time::Duration::from_millis(100));
@@ -92,7 +92,7 @@ async fn progress_moves_the_place_to_resume_from() {
 }
 
 #[tokio::test]
-async fn a_past_that_is_compacted_is_a_typed_error() {
+async fn a_compacted_start_revision_is_a_typed_error() {
     let (world, nodes) = cluster();
     let client = client(&nodes).await;
     for _ in 0..5 {

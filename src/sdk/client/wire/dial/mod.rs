@@ -59,7 +59,7 @@ impl Dialer {
         Ok(Self { connect_timeout, tls, credentials, traces })
     }
 
-    /// The traces of calls.
+    /// The source of the calls' trace context.
     pub(crate) fn traces(&self) -> Traces {
         self.traces.clone()
     }
@@ -75,7 +75,7 @@ impl Dialer {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// A connection for gRPC. It is made when it is first used, and again when it broke.
+    /// Creates a gRPC channel, which connects on first use and reconnects after a failure.
     pub(crate) fn channel(&self, endpoint: Endpoint) -> Channel {
         let endpoint = endpoint.connect_timeout(self.connect_timeout);
         let channel = match &self.tls {
@@ -93,14 +93,14 @@ impl Dialer {
             tls: self.tls.clone(),
             connect_timeout: self.connect_timeout,
             answer_timeout,
-            // The link's reader checks that the member is alive.
+            // No silence limit here: the link's watchdog pings the member instead.
             silence_max: None,
         })
     }
 }
 
-/// Accompanies a request. In simulation it tells the member when the caller stops waiting; a real
-/// connection does that itself.
+/// A placeholder for the simulation's type of the same name, which tells the member when the caller
+/// stops waiting. A real connection does that by itself, so this type does nothing.
 pub(crate) struct Caller;
 
 impl Caller {
@@ -109,7 +109,8 @@ impl Caller {
     }
 }
 
-/// Makes a short call to a member. The simulated world loses and delays requests here.
+/// Makes a short call to a member. The simulation's version of this function may lose or delay the
+/// request.
 pub(crate) async fn send<Q, T, F>(_to: &Address, request: Q, call: impl Fn(Q, Caller) -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,
@@ -117,7 +118,7 @@ where
     call(request, Caller).await
 }
 
-/// Makes a call that may wait for long.
+/// Makes a call that may stay open for a long time.
 pub(crate) async fn wait<T, F>(_to: &Address, call: impl FnOnce(Caller) -> F) -> Result<T, Status>
 where
     F: Future<Output = Result<T, Status>>,

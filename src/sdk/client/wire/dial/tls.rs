@@ -22,7 +22,7 @@ impl TlsOptions {
         Self::default()
     }
 
-    /// A file with the CAs, PEM, one of which signed the members' certificates.
+    /// Trusts the CAs in this PEM file. One of them must have signed the members' certificates.
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.ca = Some(Source::File(path.into()));
         self
@@ -34,7 +34,8 @@ impl TlsOptions {
         self
     }
 
-    /// Files, PEM, with this client's certificate and its key, for servers that require one.
+    /// Uses the certificate and key in these PEM files, for servers that require a client
+    /// certificate.
     pub fn identity_files(mut self, cert: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         self.identity = Some((Source::File(cert.into()), Source::File(key.into())));
         self

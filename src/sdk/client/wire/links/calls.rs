@@ -25,7 +25,7 @@ use tonic::{Code, Status};
 use super::{opener::Opener, watchdog};
 use crate::wire::{failure::describe, millis::millis, requests::UnaryRequest, traces::Traces};
 
-/// The source of the status of a request that was still queued when its link broke.
+/// The error source that marks a request as unsent: it was still queued when its link broke.
 #[derive(Debug, thiserror::Error)]
 #[error("the connection broke before the request was sent")]
 pub(super) struct Unsent;
@@ -50,7 +50,7 @@ impl Multiplexer {
         Self { opener, traces, newest: Mutex::default() }
     }
 
-    /// See [`Links::ask`](super::Links::ask).
+    /// Makes a call on the link; see [`Links::ask`](super::Links::ask).
     pub(super) async fn ask<Q: UnaryRequest>(
         &self,
         request: &Q,
@@ -77,8 +77,8 @@ impl Multiplexer {
         }
     }
 
-    /// The open stream, or a new one. `None`: the member has no links. Must be called within the
-    /// runtime.
+    /// Returns the open stream, or starts a new one. Returns `None` if the member doesn't support
+    /// links. Must be called within the runtime.
     fn stream(&self) -> Option<Arc<CallStream>> {
         let mut newest = self.newest.lock();
         if let Some(stream) = &*newest
@@ -117,7 +117,7 @@ enum Unanswered {
 /// How a stream of calls ended.
 #[derive(Clone, Debug)]
 enum End {
-    /// The member has no links.
+    /// The member doesn't support links.
     NoLinks,
     /// No connection was made.
     Unreachable(Status),
@@ -137,7 +137,7 @@ impl End {
     }
 }
 
-/// The calls on one link, as its callers and its task share them.
+/// The calls on one link, shared by the callers and the link's task.
 #[derive(Debug, Default)]
 struct CallStream {
     queue: Mutex<Queue>,
@@ -147,7 +147,7 @@ struct CallStream {
 struct Queue {
     last_id: u64,
     unsent: VecDeque<PipelinedCall>,
-    /// Sent calls whose cancellation the member hasn't been told of yet.
+    /// The ids of sent calls whose cancellation hasn't been sent yet.
     cancels: VecDeque<u64>,
     /// A ping is due.
     asks: bool,
@@ -155,13 +155,13 @@ struct Queue {
     waiting: HashMap<u64, oneshot::Sender<Reply>>,
     /// Wakes the sending task.
     waker: Option<Waker>,
-    /// No more calls are taken.
+    /// The stream accepts no more calls.
     closing: bool,
     end: Option<End>,
 }
 
 impl Queue {
-    /// Returns the next call to send, if any. Cancellations go first, because they make room for
+    /// Returns the next call to send, if any. Cancellations go first, because they free slots for
     /// other calls.
     fn next(&mut self) -> Option<PipelinedCall> {
         if let Some(id) = self.cancels.pop_front() {
@@ -187,7 +187,7 @@ impl Queue {
 }
 
 impl CallStream {
-    /// Takes no more calls.
+    /// Stops accepting calls. Open calls still get their answers.
     fn close(&self) {
         let mut queue = self.queue.lock();
         queue.closing = true;
@@ -289,7 +289,8 @@ struct Outgoing {
     stream: Arc<CallStream>,
     /// The task has yielded, so that other callers could queue their calls.
     yielded: bool,
-    /// The last call was the only open one, so the task doesn't yield before another lone call.
+    /// The last message carried the only open call. If the next call is alone too, the task sends
+    /// it without yielding, since there is probably nothing to batch.
     lone: bool,
 }
 
@@ -310,7 +311,7 @@ impl Stream for Outgoing {
         let lone = queue.waiting.len() == 1;
         let yielded = std::mem::replace(&mut self.yielded, true) || self.lone && lone;
         if !yielded {
-            // Yield to the tasks that are ready to run.
+            // Yield once, so that other ready tasks can add their calls to this message.
             context.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -329,9 +330,9 @@ impl Stream for Outgoing {
     }
 }
 
-/// Opens the link and hands answers over until it ends.
+/// Opens the link, and delivers answers to the callers until the link ends.
 async fn serve(stream: Arc<CallStream>, opener: Arc<Opener>) {
-    // This reason applies if the task is dropped.
+    // Callers get this error if the task is dropped before it sets another.
     let mut ending = Ending { stream, end: End::Broken(broken("its runtime has ended")) };
     let wire = match opener.open(Kind::Calls).await {
         Ok(Some(wire)) => wire,
@@ -359,7 +360,8 @@ async fn serve(stream: Arc<CallStream>, opener: Arc<Opener>) {
                 ending.stream.answered(message.answers.into_iter().map(|answer| (answer.id, answer.answer)));
             }
             None => break "the member ended it".to_owned(),
-            // Regardless of its code, the status answers none of the calls.
+            // This status describes the link's failure, whatever its code. It must not be taken for
+            // any call's answer.
             Some(Err(status)) => break describe(&status, true),
         }
     };

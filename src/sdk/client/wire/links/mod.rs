@@ -27,7 +27,7 @@ use opener::Opener;
 pub(crate) type OpenWatch = (mpsc::Sender<WatchRequest>, Answers<WatchResponse>);
 
 /// Maximum number of calls that wait for a lock or an election on the link. It is half of the
-/// member's limit, to leave room for other calls.
+/// member's limit, to leave capacity for other calls.
 const WAITS_MAX: usize = 1000;
 /// Maximum number of watches on links. Each has its own link, because a watch that isn't read must
 /// not hold up others.
@@ -68,7 +68,8 @@ impl Links {
         self.calls.ask(request, timeout).await
     }
 
-    /// As [`Links::ask`], for a call that may wait for long.
+    /// Like [`Links::ask`], for a call that may stay open for a long time. Returns `None` if the
+    /// link already has `WAITS_MAX` such calls.
     pub(super) async fn wait<Q: UnaryRequest>(
         &self,
         request: &Q,

@@ -19,7 +19,7 @@ type Dial = dyn Fn(Kind) -> BoxFuture<'static, Result<Option<Box<dyn Wire>>, Sta
 
 pub(super) struct Opener {
     dial: Box<Dial>,
-    /// Set while the member is known to have no links.
+    /// Set while the member is known not to support links.
     missing: Mutex<Option<Missing>>,
 }
 

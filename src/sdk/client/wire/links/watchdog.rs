@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_member_that_answers_is_there_and_a_silent_one_is_left() {
+    async fn a_stream_fails_only_after_two_unanswered_pings() {
         let (member, answers) = mpsc::unbounded_channel();
         let mut left = 5;
         let answering = move || {

@@ -21,12 +21,12 @@ use crate::{
     task::{backoff, catch_panic},
 };
 
-/// A service that asks for a longer pause has probably mistaken the unit.
+/// The longest pause that a service may request. A longer one is probably in the wrong unit.
 const ASKED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Polls begin at the pause after this many failures, 0.8 s, and double from there.
+/// Polling starts at this step of the backoff, which is 0.8 s, and doubles from there.
 const POLLS_FROM: u32 = 4;
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// Keeps a service that asks for no pause from being polled at full speed.
+/// The shortest pause between polls, even if a service requests none.
 const POLL_PAUSE_MIN: Duration = Duration::from_millis(200);
 
 impl Driver<'_> {
@@ -62,7 +62,8 @@ impl Driver<'_> {
             return self.save(record, Txn::new()).await.map(drop);
         }
         if record.is_suspect() {
-            // The suspect whose turn it is may need this slot.
+            // Suspects run one at a time. Give up the slot while waiting, because the suspect ahead
+            // of this one may need it.
             self.slot = None;
         }
         let Some(_pass) = self.unless_interrupted(self.engine.gate.enter(record.is_suspect())).await else {
@@ -84,7 +85,7 @@ impl Driver<'_> {
         self.save(record, Txn::new()).await.map(drop)
     }
 
-    /// Sets the time of the next attempt. `asked` is the pause that the service has asked for.
+    /// Schedules the next attempt. `asked` is the pause that the service requested, if any.
     fn schedule(&mut self, step: &StepSettings, record: &mut Record, asked: Option<Duration>) {
         let (seed, asked) = (self.share.session().id() ^ self.revision, asked.map(|pause| pause.min(ASKED_PAUSE_MAX)));
         let (pause, kind) = match (&record.pending, record.failures) {
@@ -99,14 +100,16 @@ impl Driver<'_> {
             }
         };
         let pause = deadline_ms(step, record).map_or(pause, |end_ms| pause.min(time_until(end_ms)));
-        // A stored wait also binds the next owner. Older workers share the runs of format 1.
+        // Store the wait in the record, so that the run's next owner honours it too. Only format 2
+        // does this: runs of format 1 may move to older workers, which don't know stored waits.
         let kind = kind.filter(|_| record.has_results && !record.is_parked());
         record.wait = kind.map(|kind| Wait { kind, until_ms: Some(later(now_ms(), pause)) });
         self.paused_until = kind.is_none().then(|| Instant::now() + pause);
     }
 
-    /// Waits until a running attempt must be dropped: for an operator, or after the worker's grace.
-    /// A share that moves to another worker waits for its attempts.
+    /// Waits until a running attempt must be dropped: an operator's request has arrived, or the
+    /// worker is stopping and its grace period is over. A share that moves to another worker
+    /// doesn't interrupt its attempts.
     async fn overruled(&self) {
         let asked = async {
             while self.tray.get(Kind::Ask, &self.id).is_none() {
@@ -126,8 +129,8 @@ impl Driver<'_> {
         }
     }
 
-    /// Calls the application, and applies its answer to the record. Returns the pause that it has
-    /// asked for. Cancel safe.
+    /// Calls the application's step or undo, and applies the result to the record. Returns the
+    /// pause that the step requested, if any. Cancel safe.
     pub(super) async fn attempt(&self, index: usize, record: &mut Record) -> Option<Duration> {
         let (saga, settings) = (&self.keys.name, &self.engine.settings.steps[index]);
         let within = deadline_ms(settings, record).map_or(settings.within, |end| settings.within.min(time_until(end)));
@@ -189,7 +192,8 @@ impl Driver<'_> {
     }
 }
 
-/// An undo has no deadline, because nothing could take its place.
+/// Returns the deadline of the run's current step. An undo has none, because the run has no
+/// fallback if an undo times out.
 fn deadline_ms(step: &StepSettings, record: &Record) -> Option<u64> {
     let is_at_step = record.state == RunState::Running && record.step() == step.name;
     Some(later(record.step_ms.filter(|_| is_at_step)?, step.deadline?))

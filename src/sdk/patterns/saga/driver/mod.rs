@@ -1,7 +1,8 @@
-//! Takes one run from record to record.
+//! The driver, which advances one run and stores each new record.
 //!
-//! `run` has the driver's loop and its writes. The other files handle one kind of turn each:
-//! `requests` a start or an operator's request, `attempts` a call, and `waits` the end of a wait.
+//! `run` has the driver's loop and its writes. The other files each handle one kind of work:
+//! `requests` a start or an operator's request, `attempts` a call of a step, and `waits` the end of
+//! a wait.
 
 mod attempts;
 mod requests;

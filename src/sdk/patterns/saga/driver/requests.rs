@@ -22,7 +22,8 @@ use crate::{
 };
 
 impl Driver<'_> {
-    /// Turns `new/ID` into a record, or only deletes it if the id is known.
+    /// Turns the start request `new/ID` into a record. If a run with this id exists, it only
+    /// deletes the request.
     pub(super) async fn take(&mut self, request: KeyValue) -> Result<()> {
         let (keys, id, settings) = (self.keys, &self.id, &self.engine.settings);
         let mut record = Record { state: RunState::Running, started_ms: request.modified_wall_ms, ..Record::default() };
@@ -62,7 +63,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Handles `ask/ID`.
+    /// Handles the operator's request in `ask/ID`.
     pub(super) async fn answer(&mut self, request: KeyValue) -> Result<()> {
         let stored = self.reload().await?.filter(|kv| Record::decode(kv).is_ok());
         let (mut txn, saga) = (consuming(Txn::new(), &request), &self.keys.name);
@@ -80,7 +81,8 @@ impl Driver<'_> {
                 }
             }
             (Ok(_), None, Some(stored)) => {
-                // The run's own version answers, unless it has no worker.
+                // The run belongs to another version, whose workers handle the request. If that
+                // version has none, the newest version adopts the run.
                 if !(self.engine.is_newest() && unowned::hand_over(self.engine, self.share, &self.id, &stored).await?) {
                     self.rest(Some(Instant::now() + LOOK_AGAIN)).await;
                 }
@@ -103,7 +105,8 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// Reads an input that was corrected, and sizes the record by the present `room`.
+    /// Prepares a stuck run for a retry: rereads its input, which an operator may have corrected,
+    /// and resizes the record for the current `room` setting.
     async fn mend(&self, record: &mut Record, mut txn: Txn) -> Result<Txn> {
         if record.stuck == Some(Stuck::Input) {
             let key = self.keys.input(&self.id);
@@ -122,7 +125,7 @@ impl Driver<'_> {
     }
 }
 
-/// Gives a run that is before its first step its input and this worker's definition.
+/// Initializes a run that hasn't begun its first step, with its input and this worker's definition.
 fn begin(record: &mut Record, settings: &Settings, input: Data) {
     record.version = settings.version;
     record.steps = settings.step_names().cloned().collect();
@@ -132,7 +135,8 @@ fn begin(record: &mut Record, settings: &Settings, input: Data) {
     record.step_ms = settings.has_results.then(now_ms);
 }
 
-/// Deletes a request, provided that it is still the one that was read.
+/// Extends a transaction to delete a request, on the condition that it hasn't changed since it was
+/// read.
 pub(super) fn consuming(txn: Txn, request: &KeyValue) -> Txn {
     txn.when(Compare::mod_revision(&request.key).equals(request.mod_revision)).then(Op::delete(&request.key))
 }

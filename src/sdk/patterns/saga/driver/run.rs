@@ -1,7 +1,7 @@
 //! The driver's loop, and its reads and writes of the record.
 //!
-//! The driver acts only on a record that it knows to be stored. When it isn't sure of a write, it
-//! reads the record again and continues from there.
+//! The driver acts only on a record that it knows to be stored. If a write's outcome is unknown, it
+//! rereads the record and continues from there.
 
 use std::sync::Arc;
 
@@ -27,9 +27,10 @@ use crate::{
     shards::Share,
 };
 
-/// The reason why an id gets a driver.
+/// Why the scheduler started a driver for a run's id.
 pub(in crate::saga) enum Origin {
-    /// The share's last owner left this record. It either handed the share over or died.
+    /// The share's previous owner left this record. `was_clean` is true if it handed the share
+    /// over, and false if it died.
     Inherited { stored: KeyValue, was_clean: bool },
     /// The run's wait is over, or a request or signal has come for it.
     Woken,
@@ -37,11 +38,11 @@ pub(in crate::saga) enum Origin {
     Request,
 }
 
-/// A run as its driver leaves it.
+/// The state of a run when its driver returns.
 pub(in crate::saga) struct Left {
     pub(in crate::saga) id: String,
     pub(in crate::saga) wait: Option<Wait>,
-    /// The signal that it waits for.
+    /// The name of the signal that the run waits for.
     pub(in crate::saga) signal: Option<String>,
     /// The run is open, and the share's next owner may call its step.
     pub(in crate::saga) is_active: bool,
@@ -53,21 +54,24 @@ pub(in crate::saga) struct Driver<'a> {
     pub(super) tray: &'a Tray,
     pub(super) share: &'a Share,
     pub(super) id: String,
-    /// Rings when a request for this id arrives.
+    /// Notified when a request for this id arrives.
     pub(super) bell: Arc<Notify>,
     /// The stored record, if it is readable and of this worker's version.
     pub(super) record: Option<Record>,
     /// The revision of the stored record; 0 if there is none.
     pub(super) revision: Revision,
-    /// The record must be read again before anything else.
+    /// The cached record may be stale, so the driver must reread it first.
     pub(super) is_unsure: bool,
     /// The end of the pause after a failed attempt.
     pub(super) paused_until: Option<Instant>,
-    /// Kept from step to step, so that begun runs end before new ones take up space in the state.
+    /// The run's permit to execute. It is kept between steps, so that started runs finish before
+    /// new ones take up space in the cluster's state.
     pub(super) slot: Option<SemaphorePermit<'a>>,
-    /// Kept during the pause after a failure, which bounds the calls to a full cluster.
+    /// The permit to start a new run. It is kept during the pause after a failure, which limits the
+    /// retries against a cluster whose state is full.
     admission: Option<SemaphorePermit<'a>>,
-    /// Set while the record is still that of an earlier owner: whether that one left in order.
+    /// `Some` until this driver has taken over a previous owner's record. The value is true if that
+    /// owner handed the share over cleanly.
     inherited: Option<bool>,
 }
 
@@ -90,7 +94,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Works until nothing is left to do for the id, the run waits, or the share leaves.
+    /// Drives the run until there is nothing left to do, the run starts to wait, or the share is
+    /// handed over.
     pub(in crate::saga) async fn drive(mut self, origin: Origin) -> Left {
         match origin {
             Origin::Inherited { stored, was_clean } => {
@@ -99,7 +104,8 @@ impl<'a> Driver<'a> {
             }
             Origin::Woken => {
                 self.is_unsure = true;
-                // The slots bound the reads when many waits end together. Operators don't queue.
+                // Take a slot before reading the record, to limit the reads when many waits end
+                // together. A run with an operator's request skips the queue.
                 while !self.share.is_leaving() && !self.tray.has(&self.id) && !self.take_slot().await {}
             }
             Origin::Request => {}
@@ -107,7 +113,8 @@ impl<'a> Driver<'a> {
         let mut has_failed = false;
         while !self.share.is_leaving() {
             if !self.is_unsure && !self.has_work() {
-                // A write that seemed to fail may have arrived late, and changed the run after all.
+                // Reread the record once after an error: a write that seemed to fail may still have
+                // been applied.
                 self.is_unsure = std::mem::take(&mut has_failed);
                 if !self.is_unsure {
                     break;
@@ -139,7 +146,8 @@ impl<'a> Driver<'a> {
         record.waits().filter(|wait| wait.kind == WaitKind::Signal).map(|_| record.step())
     }
 
-    /// Does the next thing. The large futures are boxed, because many drivers may be waiting.
+    /// Does the run's next piece of work. The large futures are boxed, because many drivers may be
+    /// waiting.
     async fn turn(&mut self) -> Result<()> {
         if self.is_unsure {
             return self.reload().boxed().await.map(drop);
@@ -169,7 +177,8 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Counts a takeover after a crash before any step, because that step may kill this process.
+    /// Takes over a previous owner's record. After a crash, it stores the takeover before any step
+    /// runs, because that step may crash this process too.
     async fn inherit(&mut self, mut record: Record, was_clean: bool) -> Result<()> {
         let is_mended = record.stuck == Some(Stuck::Changed) && self.index_of(&record).is_ok();
         if is_mended {
@@ -187,14 +196,16 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Waits for a new run's turn. Returns false if something else needs attention first.
+    /// Waits for the permits to start a new run. Returns false if a request or a hand-over of the
+    /// share interrupts the wait.
     async fn admit(&mut self) -> bool {
         self.slot = None;
         self.admission = self.unless_interrupted(self.engine.admissions.acquire()).await.and_then(Result::ok);
         self.admission.is_some() && self.take_slot().await
     }
 
-    /// Returns false if something else needs attention first.
+    /// Waits for a slot, unless the driver has one. Returns false if a request or a hand-over of
+    /// the share interrupts the wait.
     pub(super) async fn take_slot(&mut self) -> bool {
         if self.slot.is_none() {
             self.slot = self.unless_interrupted(self.engine.slots.acquire()).await.and_then(Result::ok);
@@ -228,7 +239,8 @@ impl<'a> Driver<'a> {
         self.revision = stored.map_or(0, |kv| kv.mod_revision);
         let stored = stored.filter(|kv| kv.key == self.keys.run(&self.id));
         let record = stored.and_then(|kv| Record::decode(kv).ok()).filter(|record| record.version == settings.version);
-        // An older command line drops the fields that it doesn't know.
+        // Take `has_results` from the settings: an older `ringfence` command drops unknown fields
+        // when it rewrites a record.
         self.set_record(record.map(|record| Record { has_results: settings.has_results, ..record }));
     }
 
@@ -257,8 +269,8 @@ impl<'a> Driver<'a> {
         Ok(run)
     }
 
-    /// Sends a write until it is answered. Its comparisons make a second copy fail, so a step's
-    /// result survives a short outage, and a copy that arrives late does nothing.
+    /// Retries a write until the cluster answers, so that a step's result survives a short outage.
+    /// The write's comparisons make any duplicate fail, even one that arrives late.
     pub(super) async fn write(&mut self, txn: Txn, record: &Record) -> Result<TxnResult> {
         let kv = self.share.session().kv();
         loop {
@@ -280,8 +292,9 @@ impl<'a> Driver<'a> {
 
     /// Stores the next record together with the rest of `txn`. Returns whether it was stored.
     ///
-    /// If a full state keeps the record from growing, the history gives way. If that isn't enough,
-    /// the driver keeps the result and waits for space, so that the step isn't called again.
+    /// If the cluster's state is too full for the record to grow, the driver drops history entries.
+    /// If that isn't enough, it keeps the result and waits for space, so that the step isn't called
+    /// again.
     pub(super) async fn save(&mut self, mut record: Record, txn: Txn) -> Result<bool> {
         self.prepare_wait(&mut record);
         let (txn, old_size, grown_size) = (self.fenced(txn), record.size, record.grown_size());

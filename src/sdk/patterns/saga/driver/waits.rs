@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl Driver<'_> {
-    /// Begins the wait of a run that has reached such a step, so that one write does both.
+    /// If the run has reached a step that waits, adds the wait to the record. One write then both
+    /// ends the previous step and starts the wait.
     pub(super) fn prepare_wait(&self, record: &mut Record) {
         let settings = &self.engine.settings;
         if !record.has_results || record.state != RunState::Running || record.is_parked() {
@@ -26,7 +27,8 @@ impl Driver<'_> {
         let (kind, time) = match settings.steps[index].kind {
             StepKind::Pause(time) => (WaitKind::Time, Some(time)),
             StepKind::Signal(timeout) => (WaitKind::Signal, timeout.map(|(time, _)| time)),
-            // An earlier definition may have had a wait with this name.
+            // Clear a leftover wait: in an earlier definition, the step of this name may have been
+            // a wait.
             StepKind::Call | StepKind::Last => return record.wait = record.wait.filter(|wait| !wait.kind.is_step()),
         };
         if record.wait.is_none_or(|wait| wait.kind != kind) {
@@ -45,7 +47,7 @@ impl Driver<'_> {
             (StepKind::Pause(_), Some(WaitKind::Time)) if is_due => record.succeed("done", None),
             (StepKind::Signal(timeout), Some(WaitKind::Signal)) => {
                 let key = self.keys.signal(&self.id, &name);
-                // The watch may be behind.
+                // Read the signal from the cluster, because the watch may lag.
                 if let Some(signal) = self.engine.client.kv().get(&key).await? {
                     self.receive(&mut record, &signal);
                     txn = consuming(txn, &signal);
@@ -57,7 +59,7 @@ impl Driver<'_> {
                     }
                 }
             }
-            // Saving begins the wait.
+            // The wait hasn't started or isn't over. If necessary, `save` starts it.
             _ => {}
         }
         if self.save(record, txn).await?

@@ -6,12 +6,13 @@ use serde::{Deserialize, Serialize};
 use super::state::RunState;
 use crate::saga::input;
 
-/// `ask/ID`: an operator's request.
+/// An operator's request, stored under `ask/ID`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(in crate::saga) struct Ask {
     #[serde(rename = "do")]
     pub action: Action,
-    /// With `state`: where the operator saw the run, so that a late skip can't hit the next step.
+    /// The step index at which the operator saw the run. The request applies only if `at` and
+    /// `state` still match, so that a late skip can't hit the next step.
     pub at: Option<usize>,
     pub state: Option<RunState>,
     pub reason: Option<String>,

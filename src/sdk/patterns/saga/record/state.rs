@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Where a run is.
+/// The state of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RunState {
@@ -20,7 +20,7 @@ pub enum RunState {
 }
 
 impl RunState {
-    /// Its name in records.
+    /// The state's name in stored records.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Waiting => "waiting",
@@ -37,7 +37,7 @@ impl RunState {
     }
 }
 
-/// Why a run needs a person.
+/// Why a run needs an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stuck {
@@ -49,16 +49,16 @@ pub enum Stuck {
     Changed,
     /// The step has killed its worker three times.
     Crashes,
-    /// A step returned more data than the record has room for.
+    /// A step returned more data than the record has space for.
     Room,
-    /// No living worker has the run's version.
+    /// No live worker has the run's version.
     Version,
     /// The record is unreadable: another program has overwritten it.
     Record,
 }
 
 impl Stuck {
-    /// Its name in records.
+    /// The cause's name in stored records.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Failing => "failing",
@@ -75,7 +75,7 @@ impl Stuck {
 /// Why a run is undone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
-    /// The step that refused, or at which an operator turned the run back.
+    /// The step that refused, or at which an operator asked to undo the run.
     pub step: String,
     /// The reason, cut to 256 bytes.
     pub why: String,

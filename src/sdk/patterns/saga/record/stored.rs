@@ -13,15 +13,16 @@ use crate::saga::{
     wait::Wait,
 };
 
-/// The longest reason in a record, as JSON. Each record reserves space for two.
+/// Maximum size of a reason in a record, encoded as JSON. Each record reserves space for two.
 pub(super) const REASON_BYTES_MAX: usize = 256;
-/// Space for all but the data to grow: two reasons, a step's name, counters and states. The history
-/// uses what these and the data leave free.
+/// Space reserved for the fields other than the data: two reasons, a step's name, counters and
+/// states. The history gets the space that these fields and the data leave unused.
 const RESERVED_BYTES: usize = 2 * REASON_BYTES_MAX + 2 * STEP_NAME_BYTES_MAX + 96;
-/// Every record of a run repeats all names.
+/// Maximum length of a step's name. It is small because every record of a run lists all steps.
 pub(in crate::saga) const STEP_NAME_BYTES_MAX: usize = 64;
 
-/// `done/ID`. It is always smaller than the record that it replaces.
+/// The record of an ended run, stored under `done/ID`. It is always smaller than the open record
+/// that it replaces.
 #[derive(Serialize, Deserialize)]
 pub(in crate::saga) struct Ended {
     pub outcome: RunState,
@@ -47,7 +48,7 @@ pub(in crate::saga) struct Pending {
     pub polls: u32,
 }
 
-/// `run/07/ID`. The manual describes the fields.
+/// The record of an open run, stored under `run/SHARE/ID`. The manual describes the fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::saga) struct Record {
     pub version: u32,
@@ -81,7 +82,8 @@ pub(in crate::saga) struct Record {
     #[serde(default, skip_serializing_if = "is_default")]
     pub forgotten: u32,
     pub data: Data,
-    /// The stored length, which the field `room` pads it to.
+    /// The record's stored length in bytes. `encode` pads it to this length with the JSON field
+    /// `room`.
     #[serde(skip)]
     pub size: usize,
 }
@@ -95,7 +97,7 @@ impl Record {
         Ok(Self { size: kv.value.len(), ..record })
     }
 
-    /// Pads the record to its size.
+    /// Encodes the record as JSON, padded to its `size`.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut bytes = json(self);
         bytes.pop();
@@ -128,7 +130,8 @@ impl Record {
         Self { size: 0, ..self.clone() }.fitted().encode().len()
     }
 
-    /// Adds the writes that store this record, or the run's end.
+    /// Adds the writes that store this record. For an ended run, they replace its keys with
+    /// `done/ID`.
     pub fn store(&self, txn: Txn, keys: &Keys, id: &str) -> Txn {
         let record = self.fitted();
         if !record.state.has_ended() {
@@ -141,7 +144,8 @@ impl Record {
         txn.then(Op::delete_with(DeleteOptions::prefix(keys.signals(id)))).then(Op::put(keys.done(id), json(&ended)))
     }
 
-    /// The bytes that are not for data. They are the same in each state of a run.
+    /// The part of the record's size that isn't available for data. It is the same in each state of
+    /// a run.
     pub(super) fn overhead(&self) -> usize {
         let (steps, signals, trace) = (self.steps.clone(), self.signals.clone(), self.trace.clone());
         Self { steps, signals, trace, started_ms: self.started_ms, ..Self::default() }.encode().len() + RESERVED_BYTES
@@ -156,12 +160,13 @@ impl Record {
         self.steps.get(self.at).map_or("", String::as_str)
     }
 
-    /// The input in format 2, and the present data in format 1.
+    /// Returns the run's input. Format 1 doesn't keep the input, so there this returns the current
+    /// data.
     pub fn input(&self) -> &RawValue {
         if self.has_results { results::input_in(&self.data) } else { &self.data }
     }
 
-    /// Brings the data into the form that the steps of a format expect.
+    /// Converts the data to format 2 if `has_results` is set, and to format 1 otherwise.
     pub fn convert(&mut self, has_results: bool) {
         if has_results && !self.has_results {
             self.data = results::first(&self.data);

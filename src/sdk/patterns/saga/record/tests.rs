@@ -65,7 +65,7 @@ fn a_late_skip_does_not_hit_the_next_step() {
 }
 
 #[test]
-fn only_marks_make_a_run_stuck() {
+fn only_crashes_during_a_marked_step_make_a_run_stuck() {
     let mut record = record();
     (0..10).for_each(|_| record.resume());
     for _ in 0..3 {

@@ -12,17 +12,18 @@ use crate::saga::{
     wait::{Wait, now_ms},
 };
 
-/// The longest reason in the history.
+/// Maximum size of a reason in the history.
 const NOTE_BYTES_MAX: usize = 160;
 /// Failures in a row after which a run is listed as stuck. The worker keeps trying.
 const FAILURES_STUCK: u32 = 5;
 /// Takeovers without progress after which a run is suspected of killing its workers.
 const RESUMED_SUSPECT: u32 = 3;
-/// Workers that must end during a marked step before its run is stuck.
+/// Crashes after which a suspect run is stuck. A crash counts only if the record was `marked`,
+/// which the driver does just before it calls a suspect's step.
 const CRASHES_STUCK: u32 = 3;
 
 impl Record {
-    /// The run's wait, unless it is parked.
+    /// The run's wait, or `None` if the run is parked.
     pub fn waits(&self) -> Option<Wait> {
         self.wait.filter(|_| !self.is_parked())
     }
@@ -40,7 +41,7 @@ impl Record {
         self.forgotten = self.forgotten.saturating_add(history::append(&mut self.history, entry));
     }
 
-    /// Whether the run stands still until an operator acts.
+    /// Whether the run is parked: it makes no progress until an operator acts.
     pub fn is_parked(&self) -> bool {
         self.stuck.is_some_and(|stuck| stuck != Stuck::Failing)
     }
@@ -49,7 +50,7 @@ impl Record {
         self.resumed >= RESUMED_SUSPECT
     }
 
-    /// Counts the death of the run's last owner.
+    /// Records a takeover after the run's previous owner died.
     pub fn resume(&mut self) {
         self.note("takeover", None);
         self.resumed = self.resumed.saturating_add(1);
@@ -60,7 +61,7 @@ impl Record {
         }
     }
 
-    /// An attempt has returned, so it did not kill its worker.
+    /// Resets the crash counters: an attempt has returned, so the run didn't kill its worker.
     pub fn acquit(&mut self) {
         (self.resumed, self.marked, self.crashes) = (0, false, 0);
     }
@@ -99,7 +100,7 @@ impl Record {
         Ok(returned)
     }
 
-    /// Notes that a service still works on the step or its undo.
+    /// Records that a service has accepted the step or its undo, and is still working on it.
     pub fn accept(&mut self, note: String) {
         self.clear_trouble();
         self.note("pending", None);
@@ -107,13 +108,13 @@ impl Record {
         self.pending = Some(Pending { note, polls });
     }
 
-    /// Forgets all that belongs to the present step.
+    /// Clears the current step's failures, wait and timer.
     fn leave_step(&mut self) {
         self.clear_trouble();
         (self.wait, self.pending, self.step_ms) = (None, None, self.has_results.then(now_ms));
     }
 
-    /// Moves to the next step in the run's direction, or to its end.
+    /// Moves to the next step, or to the previous one while undoing. Ends the run if none is left.
     pub fn advance(&mut self) {
         self.leave_step();
         self.acquit();
@@ -125,7 +126,8 @@ impl Record {
         }
     }
 
-    /// Turns back, beginning with the present step: an earlier attempt may have had its effect.
+    /// Starts undoing the run. The current step is undone too, because an earlier attempt of it may
+    /// have taken effect.
     pub fn refuse(&mut self, event: &str, why: &str) {
         self.note(event, Some(why));
         self.leave_step();
@@ -153,7 +155,8 @@ impl Record {
             return false;
         }
         if self.stuck == Some(Stuck::Input) {
-            // No step has begun, and none can without data. A retry needs the worker's decoder.
+            // The run has no usable input, so no step has begun: a skip or an undo ends it. For a
+            // retry, the driver decodes the input again.
             if ask.action != Action::Retry {
                 self.refuse("cancelled", &ask.reason.clone().or(self.error.clone()).unwrap_or_default());
                 self.state = RunState::Undone;
@@ -163,7 +166,7 @@ impl Record {
             return true;
         }
         self.by_name |= self.stuck == Some(Stuck::Changed);
-        // A run that killed workers stays a suspect, and gets one more chance.
+        // A run that killed workers stays a suspect, and one more crash makes it stuck again.
         (self.marked, self.crashes) = (false, self.crashes.min(CRASHES_STUCK - 1));
         let reason = ask.reason.as_deref();
         match (ask.action, self.state) {
@@ -175,10 +178,11 @@ impl Record {
             _ => {
                 self.note("retried", reason);
                 if self.is_parked() && self.has_results {
-                    // The time for which it was parked doesn't count against the step's deadline.
+                    // Restart the step's deadline, so that the time spent parked doesn't count.
                     self.step_ms = Some(now_ms());
                 }
-                // A service whose polls fail may have lost the work, so the step begins again.
+                // If polling has failed, the service may have lost the work, so the step starts
+                // over.
                 self.pending.take_if(|_| self.failures > 0);
                 self.wait.take_if(|wait| !wait.kind.is_step());
                 self.clear_trouble();
@@ -188,7 +192,7 @@ impl Record {
     }
 }
 
-/// Makes one line of a reason, with at most this many bytes as JSON.
+/// Shortens a reason to one line of at most `bytes_max` bytes, counted as JSON.
 fn clip(why: &str, bytes_max: usize) -> String {
     let (mut line, mut bytes) = (String::new(), 0);
     for letter in why.chars().map(|letter| if letter.is_control() { ' ' } else { letter }) {

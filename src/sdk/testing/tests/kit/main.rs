@@ -7,7 +7,7 @@ use std::{env, net::TcpStream, process::Command, time::Duration};
 use ringfence_client::Loss;
 use ringfence_testing::TestServer;
 
-/// No lease of this length runs out during a test.
+/// A TTL that never runs out during a test.
 const LONG_TTL: Duration = Duration::from_secs(1800);
 
 #[test]
