@@ -273,7 +273,13 @@ impl Inner {
     }
 }
 
-pub fn header(world: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
-    let (cluster_id, instance_id) = world.identity();
-    Some(v1::ResponseHeader { cluster_id, instance_id, node_id: id, revision: world.revision(), term: world.term() })
+pub fn header(cluster: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
+    let (cluster_id, instance_id) = cluster.identity();
+    Some(v1::ResponseHeader {
+        cluster_id,
+        instance_id,
+        node_id: id,
+        revision: cluster.revision(),
+        term: cluster.term(),
+    })
 }

@@ -31,13 +31,13 @@ pub struct Front {
 
 impl Front {
     pub async fn new() -> Self {
-        let world = Arc::new(FakeCluster::default());
-        let mut node = Node::start(1, &world);
-        world.lead(1);
+        let cluster = Arc::new(FakeCluster::default());
+        let mut node = Node::start(1, &cluster);
+        cluster.lead(1);
         let behind = node.address;
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         node.address = listener.local_addr().unwrap();
-        world.joined(1, node.address);
+        cluster.joined(1, node.address);
         let (others, links) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             loop {
@@ -48,7 +48,7 @@ impl Front {
         let nodes = [node];
         let client = builder(&nodes).build().unwrap();
         let [node] = nodes;
-        Self { world, node, client, links }
+        Self { world: cluster, node, client, links }
     }
 
     /// Waits for the next connection that isn't HTTP.

@@ -30,17 +30,17 @@ pub struct Node {
     id: u64,
     script: Arc<Script>,
     runtime: Option<Runtime>,
-    world: Arc<FakeCluster>,
+    cluster: Arc<FakeCluster>,
 }
 
 impl Node {
-    pub fn start(id: u64, world: &Arc<FakeCluster>) -> Self {
+    pub fn start(id: u64, cluster: &Arc<FakeCluster>) -> Self {
         let mut node = Self {
             address: "127.0.0.1:0".parse().unwrap(),
             id,
             script: Arc::default(),
             runtime: None,
-            world: world.clone(),
+            cluster: cluster.clone(),
         };
         node.restart();
         node
@@ -51,9 +51,9 @@ impl Node {
         let listener = std::net::TcpListener::bind(self.address).unwrap();
         listener.set_nonblocking(true).unwrap();
         self.address = listener.local_addr().unwrap();
-        self.world.joined(self.id, self.address);
+        self.cluster.joined(self.id, self.address);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let server = services::server(self.id, self.world.clone(), self.script.clone());
+        let server = services::server(self.id, self.cluster.clone(), self.script.clone());
         runtime.spawn(async move {
             let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             let _ = server.serve_with_incoming(TcpListenerStream::new(listener)).await;
@@ -64,7 +64,7 @@ impl Node {
     /// Restarts as a member of another cluster, at the same address.
     pub fn replace(&mut self, cluster: &Arc<FakeCluster>) {
         self.kill();
-        self.world = cluster.clone();
+        self.cluster = cluster.clone();
         self.restart();
     }
 
@@ -97,10 +97,10 @@ impl Drop for Node {
 
 /// Three members over one state; the first leads.
 pub fn cluster() -> (Arc<FakeCluster>, Vec<Node>) {
-    let world = Arc::new(FakeCluster::default());
-    let nodes = (1..=3).map(|id| Node::start(id, &world)).collect();
-    world.lead(1);
-    (world, nodes)
+    let cluster = Arc::new(FakeCluster::default());
+    let nodes = (1..=3).map(|id| Node::start(id, &cluster)).collect();
+    cluster.lead(1);
+    (cluster, nodes)
 }
 
 pub fn builder(nodes: &[Node]) -> ClientBuilder {

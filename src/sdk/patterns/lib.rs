@@ -1,6 +1,7 @@
 //! Patterns of resilient systems for a whole fleet, built on the public API of the client.
 //!
-//! | type | purpose | |---|---|
+//! | type | purpose |
+//! |---|---|
 //! | [`View`] | a typed copy of a prefix that knows its revision |
 //! | [`Shards`] | numbered shares of work, each with one live owner |
 //! | [`Saga`] | steps that continue where a dead worker stopped, and are undone in reverse |

@@ -158,7 +158,7 @@ impl Service {
         let mut guard = None;
         let keep = async {
             loop {
-                let refusal = self.hold(&mut guard, &mut wanted, &report).await.err().filter(is_lasting);
+                let refusal = self.hold(&mut guard, &mut wanted, &report).await.err().filter(is_permanent);
                 let was_refused = report.borrow().is_err();
                 if let Some(error) = refusal.as_ref().filter(|_| !was_refused) {
                     tracing::warn!(service = self.name, %error, "the instance can't be registered");
@@ -295,7 +295,7 @@ impl Registration {
 }
 
 /// Whether an error persists until an operator acts, unlike the errors of an outage.
-pub(crate) fn is_lasting(error: &ClientError) -> bool {
+pub(crate) fn is_permanent(error: &ClientError) -> bool {
     use ClientError::{InvalidArgument, LockHeld, Protocol, Refused, Untrusted};
     matches!(error, Refused { .. } | Untrusted { .. } | InvalidArgument { .. } | Protocol { .. } | LockHeld { .. })
 }

@@ -170,10 +170,10 @@ impl<T> View<T> {
     }
 
     /// Calls `reader` with all values as of one revision. Updates wait until it returns.
-    pub fn read<R>(&self, look: impl FnOnce(Revision, &BTreeMap<String, Arc<T>>) -> R) -> R {
+    pub fn read<R>(&self, reader: impl FnOnce(Revision, &BTreeMap<String, Arc<T>>) -> R) -> R {
         // Take a recursive read lock, because `reader` may call the view again.
         let contents = self.shared.contents.read_recursive();
-        look(contents.revision, &contents.values)
+        reader(contents.revision, &contents.values)
     }
 
     /// The keys whose values can't be decoded, each with the reason.

@@ -4,20 +4,20 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::cluster_server::Cluster;
 use tonic::{Request, Response, Status};
 
-use super::{Member, not_pretended};
+use super::{Member, not_implemented};
 
 #[tonic::async_trait]
 impl Cluster for Member {
     type BackupStream = futures::stream::Empty<Result<v1::ClusterBackupResponse, Status>>;
 
     async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     type StaleBackupStream = Self::BackupStream;
 
     async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn members(
@@ -27,9 +27,9 @@ impl Cluster for Member {
         self.serve("members", async || {
             Ok(v1::ClusterMembersResponse {
                 header: self.header(),
-                members: self.world.members(),
-                leader: self.world.leader(),
-                level: self.world.level(),
+                members: self.cluster.members(),
+                leader: self.cluster.leader(),
+                level: self.cluster.level(),
             })
         })
         .await
@@ -39,34 +39,34 @@ impl Cluster for Member {
         &self,
         _: Request<v1::ClusterStatusRequest>,
     ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn add_learner(
         &self,
         _: Request<v1::ClusterAddLearnerRequest>,
     ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn promote(
         &self,
         _: Request<v1::ClusterPromoteRequest>,
     ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn remove(
         &self,
         _: Request<v1::ClusterRemoveRequest>,
     ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn transfer_leader(
         &self,
         _: Request<v1::ClusterTransferLeaderRequest>,
     ) -> Result<Response<v1::ClusterTransferLeaderResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 }

@@ -6,7 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status};
 
-use super::{Boxed, Member, not_pretended};
+use super::{Boxed, Member, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]
@@ -16,8 +16,8 @@ impl Election for Member {
         request: Request<v1::ElectionCampaignRequest>,
     ) -> Result<Response<v1::ElectionCampaignResponse>, Status> {
         self.serve("campaign", async || {
-            let asked = request.into_inner();
-            let claim = self.wait(asked.name, asked.session_id, asked.suffix, asked.value).await?;
+            let request = request.into_inner();
+            let claim = self.wait(request.name, request.session_id, request.suffix, request.value).await?;
             Ok(v1::ElectionCampaignResponse { header: self.header(), claim: Some(claim) })
         })
         .await
@@ -27,7 +27,7 @@ impl Election for Member {
         &self,
         _: Request<v1::ElectionAwaitSuccessorRequest>,
     ) -> Result<Response<v1::ElectionAwaitSuccessorResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn proclaim(
@@ -35,8 +35,8 @@ impl Election for Member {
         request: Request<v1::ElectionProclaimRequest>,
     ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
         self.serve("proclaim", async || {
-            let asked = request.into_inner();
-            match self.world.proclaim(&asked.name, asked.token, &asked.value) {
+            let request = request.into_inner();
+            match self.cluster.proclaim(&request.name, request.token, &request.value) {
                 true => Ok(v1::ElectionProclaimResponse { header: self.header() }),
                 false => Err(status(Code::FailedPrecondition, "TOKEN_STALE")),
             }
@@ -48,14 +48,14 @@ impl Election for Member {
         &self,
         _: Request<v1::ElectionProclaimOnceRequest>,
     ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn resign(
         &self,
         _: Request<v1::ElectionResignRequest>,
     ) -> Result<Response<v1::ElectionResignResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn leader(
@@ -77,7 +77,7 @@ impl Election for Member {
             let (views, receiver) = mpsc::channel(16);
             tokio::spawn(async move {
                 loop {
-                    let changed = member.world.changed.notified();
+                    let changed = member.cluster.changed.notified();
                     tokio::pin!(changed);
                     changed.as_mut().enable();
                     if views.send(Ok(member.leader(&name))).await.is_err() {

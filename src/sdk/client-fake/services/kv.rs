@@ -4,13 +4,13 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::kv_server::Kv;
 use tonic::{Request, Response, Status};
 
-use super::{Member, not_pretended};
+use super::{Member, not_implemented};
 
 #[tonic::async_trait]
 impl Kv for Member {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
         self.serve("range", async || {
-            let kvs: Vec<_> = self.world.get(&request.get_ref().key).into_iter().collect();
+            let kvs: Vec<_> = self.cluster.get(&request.get_ref().key).into_iter().collect();
             Ok(v1::RangeResponse { header: self.header(), count: kvs.len() as u64, kvs, more: false })
         })
         .await
@@ -19,7 +19,7 @@ impl Kv for Member {
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::PutResponse>, Status> {
         self.serve("put", async || {
             let put = request.into_inner();
-            let revision = self.world.put(&put.key, &put.value, put.request_id);
+            let revision = self.cluster.put(&put.key, &put.value, put.request_id);
             let header = self.header().map(|header| v1::ResponseHeader { revision, ..header });
             Ok(v1::PutResponse { header, key: put.key, prev_kv: None })
         })
@@ -27,36 +27,36 @@ impl Kv for Member {
     }
 
     async fn delete(&self, _: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn txn(&self, _: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn compact(&self, _: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn advance(&self, _: Request<v1::AdvanceRequest>) -> Result<Response<v1::AdvanceResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn import_nodes(
         &self,
         _: Request<v1::ImportNodesRequest>,
     ) -> Result<Response<v1::ImportNodesResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn set_node_acl(
         &self,
         _: Request<v1::SetNodeAclRequest>,
     ) -> Result<Response<v1::SetNodeAclResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 }

@@ -6,7 +6,7 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::lock_server::Lock;
 use tonic::{Code, Request, Response, Status};
 
-use super::{Member, not_pretended};
+use super::{Member, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]
@@ -16,9 +16,9 @@ impl Lock for Member {
         request: Request<v1::LockAcquireRequest>,
     ) -> Result<Response<v1::LockAcquireResponse>, Status> {
         self.serve("acquire", async || {
-            let asked = request.into_inner();
-            let wait = self.wait(asked.name, asked.session_id, asked.suffix, asked.value);
-            let claim = match asked.wait_ms {
+            let request = request.into_inner();
+            let wait = self.wait(request.name, request.session_id, request.suffix, request.value);
+            let claim = match request.wait_ms {
                 0 => wait.await?,
                 bound => tokio::time::timeout(Duration::from_millis(bound), wait)
                     .await
@@ -34,11 +34,11 @@ impl Lock for Member {
         request: Request<v1::LockTryAcquireRequest>,
     ) -> Result<Response<v1::LockAcquireResponse>, Status> {
         self.serve("try_acquire", async || {
-            let asked = request.into_inner();
-            if !self.world.queue(&asked.name).is_empty() {
+            let request = request.into_inner();
+            if !self.cluster.queue(&request.name).is_empty() {
                 return Err(status(Code::FailedPrecondition, "LOCK_HELD"));
             }
-            let claim = self.world.claim(&asked.name, asked.session_id, &asked.suffix, &asked.value)?;
+            let claim = self.cluster.claim(&request.name, request.session_id, &request.suffix, &request.value)?;
             Ok(v1::LockAcquireResponse { header: self.header(), claim: Some(claim) })
         })
         .await
@@ -48,7 +48,7 @@ impl Lock for Member {
         &self,
         _: Request<v1::LockAcquireAllRequest>,
     ) -> Result<Response<v1::LockAcquireAllResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn release(
@@ -56,9 +56,9 @@ impl Lock for Member {
         request: Request<v1::LockReleaseRequest>,
     ) -> Result<Response<v1::LockReleaseResponse>, Status> {
         self.serve("release", async || {
-            let asked = request.into_inner();
-            let claim = self.world.release(&asked.name, |claim| match asked.token {
-                0 => claim.session_id == asked.session_id && claim.suffix == asked.suffix,
+            let request = request.into_inner();
+            let claim = self.cluster.release(&request.name, |claim| match request.token {
+                0 => claim.session_id == request.session_id && claim.suffix == request.suffix,
                 token => claim.token == token,
             });
             Ok(v1::LockReleaseResponse {
@@ -74,7 +74,7 @@ impl Lock for Member {
         request: Request<v1::LockValidateRequest>,
     ) -> Result<Response<v1::LockValidateResponse>, Status> {
         self.serve("validate", async || {
-            let queue = self.world.queue(&request.get_ref().name);
+            let queue = self.cluster.queue(&request.get_ref().name);
             let current_token = queue.first().map(|claim| claim.token).unwrap_or_default();
             Ok(v1::LockValidateResponse {
                 header: self.header(),
@@ -89,11 +89,11 @@ impl Lock for Member {
         &self,
         _: Request<v1::LockDescribeRequest>,
     ) -> Result<Response<v1::LockDescribeResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn list(&self, _: Request<v1::LockListRequest>) -> Result<Response<v1::LockListResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn force_release(
@@ -101,8 +101,8 @@ impl Lock for Member {
         request: Request<v1::LockForceReleaseRequest>,
     ) -> Result<Response<v1::LockReleaseResponse>, Status> {
         self.serve("force_release", async || {
-            let asked = request.into_inner();
-            let claim = self.world.release(&asked.name, |claim| claim.token == asked.token);
+            let request = request.into_inner();
+            let claim = self.cluster.release(&request.name, |claim| claim.token == request.token);
             Ok(v1::LockReleaseResponse {
                 header: self.header(),
                 claim: Some(claim.ok_or_else(|| status(Code::FailedPrecondition, "TOKEN_STALE"))?),
@@ -115,6 +115,6 @@ impl Lock for Member {
         &self,
         _: Request<v1::LockSetPermitsRequest>,
     ) -> Result<Response<v1::LockSetPermitsResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 }

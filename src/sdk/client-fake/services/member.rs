@@ -12,7 +12,7 @@ use crate::{FakeCluster, Fault, Script, header, status};
 #[derive(Clone)]
 pub struct Member {
     pub id: u64,
-    pub world: Arc<FakeCluster>,
+    pub cluster: Arc<FakeCluster>,
     pub script: Arc<Script>,
 }
 
@@ -35,7 +35,7 @@ impl Member {
     }
 
     pub fn header(&self) -> Option<v1::ResponseHeader> {
-        header(&self.world, self.id)
+        header(&self.cluster, self.id)
     }
 
     /// Waits in a lock's queue. A cancelled wait leaves its claim behind, as if the member had
@@ -47,12 +47,12 @@ impl Member {
         suffix: bytes::Bytes,
         value: bytes::Bytes,
     ) -> Result<v1::Claim, Status> {
-        let mine = self.world.claim(&name, session, &suffix, &value)?;
+        let mine = self.cluster.claim(&name, session, &suffix, &value)?;
         loop {
-            let changed = self.world.changed.notified();
+            let changed = self.cluster.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            match self.world.queue(&name).into_iter().find(|claim| claim.token == mine.token) {
+            match self.cluster.queue(&name).into_iter().find(|claim| claim.token == mine.token) {
                 Some(claim) if claim.owner => return Ok(claim),
                 Some(_) => changed.await,
                 None => return Err(status(Code::Aborted, "CLAIM_LOST")),
@@ -61,13 +61,13 @@ impl Member {
     }
 
     pub fn leader(&self, name: &[u8]) -> v1::ElectionLeaderResponse {
-        let mut queue = self.world.queue(name).into_iter();
+        let mut queue = self.cluster.queue(name).into_iter();
         v1::ElectionLeaderResponse { header: self.header(), leader: queue.next(), waiting: queue.count() as u64 }
     }
 }
 
-pub fn not_pretended<A>() -> Result<Response<A>, Status> {
-    Err(Status::unimplemented("not pretended"))
+pub fn not_implemented<A>() -> Result<Response<A>, Status> {
+    Err(Status::unimplemented("the fake cluster doesn't implement this call"))
 }
 
 pub type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

@@ -19,11 +19,11 @@ use ringfence_proto::v1::watch_server::WatchServer;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 
-use self::member::{Boxed, Member, not_pretended};
+use self::member::{Boxed, Member, not_implemented};
 use super::{FakeCluster, Script};
 
-pub fn server(id: u64, world: Arc<FakeCluster>, script: Arc<Script>) -> Router {
-    let member = Member { id, world, script };
+pub fn server(id: u64, cluster: Arc<FakeCluster>, script: Arc<Script>) -> Router {
+    let member = Member { id, cluster, script };
     Server::builder()
         .add_service(KvServer::new(member.clone()))
         .add_service(SessionServer::new(member.clone()))

@@ -5,7 +5,7 @@ use ringfence_proto::v1::session_server::Session;
 use tokio_stream::StreamExt as _;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Boxed, Member, not_pretended};
+use super::{Boxed, Member, not_implemented};
 
 #[tonic::async_trait]
 impl Session for Member {
@@ -15,18 +15,18 @@ impl Session for Member {
     ) -> Result<Response<v1::SessionOpenResponse>, Status> {
         self.serve("open", async || {
             let v1::SessionOpenRequest { ttl_ms, claim, .. } = request.into_inner();
-            let is_taken = self.world.takes_first_claims.load(std::sync::atomic::Ordering::Relaxed);
+            let is_taken = self.cluster.takes_first_claims.load(std::sync::atomic::Ordering::Relaxed);
             if let Some(v1::SessionClaim { session_id, name, value, only_if_free, .. }) = claim.filter(|_| is_taken) {
-                self.world.open_as(session_id, ttl_ms);
-                if only_if_free && !self.world.queue(&name).is_empty() {
+                self.cluster.open_as(session_id, ttl_ms);
+                if only_if_free && !self.cluster.queue(&name).is_empty() {
                     return Err(crate::status(tonic::Code::FailedPrecondition, "LOCK_HELD"));
                 }
-                let claim = Some(self.world.claim(&name, session_id, &Default::default(), &value)?);
+                let claim = Some(self.cluster.claim(&name, session_id, &Default::default(), &value)?);
                 return Ok(v1::SessionOpenResponse { header: self.header(), session_id, ttl_ms, claim });
             }
             Ok(v1::SessionOpenResponse {
                 header: self.header(),
-                session_id: self.world.open(ttl_ms),
+                session_id: self.cluster.open(ttl_ms),
                 ttl_ms,
                 claim: None,
             })
@@ -48,8 +48,8 @@ impl Session for Member {
                 let message = message?;
                 let renewal = |id: &u64| v1::SessionRenewal {
                     session_id: *id,
-                    alive: member.world.ttl(*id).is_some(),
-                    ttl_ms: member.world.ttl(*id).unwrap_or_default(),
+                    alive: member.cluster.ttl(*id).is_some(),
+                    ttl_ms: member.cluster.ttl(*id).unwrap_or_default(),
                 };
                 let answer = member.serve("renew", async || {
                     Ok(v1::SessionRenewResponse {
@@ -68,7 +68,7 @@ impl Session for Member {
         &self,
         _: Request<v1::SessionRenewRequest>,
     ) -> Result<Response<v1::SessionRenewResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn close(
@@ -76,7 +76,7 @@ impl Session for Member {
         request: Request<v1::SessionCloseRequest>,
     ) -> Result<Response<v1::SessionCloseResponse>, Status> {
         self.serve("close", async || {
-            let deleted = self.world.close(request.get_ref().session_id)?;
+            let deleted = self.cluster.close(request.get_ref().session_id)?;
             Ok(v1::SessionCloseResponse { header: self.header(), deleted })
         })
         .await
@@ -86,10 +86,10 @@ impl Session for Member {
         &self,
         _: Request<v1::SessionDescribeRequest>,
     ) -> Result<Response<v1::SessionDescribeResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 
     async fn list(&self, _: Request<v1::SessionListRequest>) -> Result<Response<v1::SessionListResponse>, Status> {
-        not_pretended()
+        not_implemented()
     }
 }

@@ -43,12 +43,12 @@ impl Member {
     async fn follow(&self, create: v1::WatchCreate, messages: &Messages) -> Result<(), Option<Status>> {
         use v1::watch_response::Response as Body;
         let mut next = match create.start_revision {
-            0 => self.world.revision() + 1,
+            0 => self.cluster.revision() + 1,
             revision => revision,
         };
         self.say(messages, Body::Created(v1::WatchCreated { start_revision: next })).await?;
         if create.snapshot {
-            let (revision, kvs) = self.world.all();
+            let (revision, kvs) = self.cluster.all();
             let parts = kvs.len();
             for (part, kv) in kvs.into_iter().enumerate() {
                 let complete = part + 1 == parts;
@@ -58,10 +58,10 @@ impl Member {
             next = revision + 1;
         }
         loop {
-            let changed = self.world.changed.notified();
+            let changed = self.cluster.changed.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
-            let (events, after) = match self.world.since(next) {
+            let (events, after) = match self.cluster.since(next) {
                 Ok(found) => found,
                 Err(compacted_revision) => {
                     let canceled = v1::WatchCanceled {

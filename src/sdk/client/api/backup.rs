@@ -10,7 +10,7 @@ use tonic::{Status, Streaming};
 
 use super::cluster::Cluster;
 use crate::{
-    call::{Attempt, Error, Failure, Result, Revision, Subject, Verdict, judge},
+    call::{Attempt, Error, Failure, Result, Revision, Subject, Verdict, classify},
     wire::{Address, HasHeader, LongCall, MESSAGE_BYTES_MAX, Member, NO_ANSWER},
 };
 
@@ -119,7 +119,7 @@ impl Backup {
             let part = match timeout(SILENCE_MAX, self.parts.next()).await {
                 Ok(Some(Ok(part))) => part,
                 Ok(Some(Err(status))) => {
-                    return Err(match judge(&status, Subject::default()) {
+                    return Err(match classify(&status, Subject::default()) {
                         Verdict::Final(error) => error,
                         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => self.cut_off(&trouble.message),
                     });

@@ -24,7 +24,9 @@ use super::{
     types::WatchItem,
 };
 use crate::{
-    call::{Backoff, Cause, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, judge},
+    call::{
+        Backoff, Cause, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, classify,
+    },
     wire::{Address, Answers, HasHeader as _, millis},
 };
 
@@ -322,7 +324,7 @@ impl Follower {
             revision: part.revision,
             kvs: part.kvs.into_iter().map(key_value).collect(),
         };
-        self.hand_on(item).await
+        self.deliver(item).await
     }
 
     async fn events(&mut self, part: v1::WatchEvents) -> Result<(), StreamEnd> {
@@ -339,7 +341,7 @@ impl Follower {
             return Ok(());
         };
         self.position = Position::From(last.kv.mod_revision + 1);
-        self.hand_on(WatchItem::Events(events)).await
+        self.deliver(WatchItem::Events(events)).await
     }
 
     /// Advances the position. Forwards the progress report only if the channel has capacity: a
@@ -371,7 +373,7 @@ impl Follower {
         }
     }
 
-    async fn hand_on(&mut self, item: WatchItem) -> Result<(), StreamEnd> {
+    async fn deliver(&mut self, item: WatchItem) -> Result<(), StreamEnd> {
         let next = self.next();
         let sent = self.items.send(Ok(Step { item, next })).await;
         sent.map_err(|_| StreamEnd::Unread)
@@ -410,7 +412,7 @@ async fn next(answers: &mut Answers<v1::WatchResponse>) -> Result<v1::WatchRespo
 }
 
 fn stream_end(status: &Status) -> StreamEnd {
-    judge(status, Subject::default()).into()
+    classify(status, Subject::default()).into()
 }
 
 impl From<Verdict> for StreamEnd {

@@ -103,7 +103,7 @@ impl Kv {
         let answer = self.client.call(plan, request).await;
         #[cfg(madsim)]
         let answer = answer.map_err(|failure| crate::mistakes::failure_of_put(failure, sequential));
-        Ok(put_result(answer.map_err(written)?.body))
+        Ok(put_result(answer.map_err(write_error)?.body))
     }
 
     /// Deletes one key. Deleting nothing is no error.
@@ -125,7 +125,7 @@ impl Kv {
         let request = v1::DeleteRequest { request_id: number.as_ref().map(|number| number.id), ..request };
         let plan = self.plan("delete", None);
         let answer = self.client.call(plan, request).await;
-        Ok(delete_result(answer.map_err(written)?.body))
+        Ok(delete_result(answer.map_err(write_error)?.body))
     }
 
     /// Runs a transaction. A transaction without writes is retried like a read.
@@ -147,7 +147,7 @@ impl Kv {
             false => self.plan("transaction", bound),
         };
         let answer = self.client.call(plan, request).await;
-        txn_result(answer.map_err(written)?.body)
+        txn_result(answer.map_err(write_error)?.body)
     }
 
     /// Discards all versions that were superseded at `revision`. The cluster then refuses reads and
@@ -217,7 +217,7 @@ impl Kv {
 
 /// Transient refusals. The cluster doesn't store them under the write's sequence number, so another
 /// attempt may get a different result.
-const PASSING_REFUSALS: &[&str] = &[
+const TRANSIENT_REFUSALS: &[&str] = &[
     "FORBIDDEN",
     "LEVEL_TOO_LOW",
     "PERMISSION_DENIED",
@@ -230,15 +230,15 @@ const PASSING_REFUSALS: &[&str] = &[
 
 /// Converts a write's failure to its error. A transient refusal doesn't prove that an earlier,
 /// unanswered attempt failed.
-fn written(failure: Failure) -> Error {
-    let is_passing = match &failure.error {
+fn write_error(failure: Failure) -> Error {
+    let is_transient = match &failure.error {
         #[cfg(madsim)]
         Error::SessionLost { .. } if ringfence_probes::plant!(LostSessionCounts) => false,
         Error::SessionLost { .. } => true,
-        Error::Refused { reason, .. } => PASSING_REFUSALS.contains(&reason.as_str()),
+        Error::Refused { reason, .. } => TRANSIENT_REFUSALS.contains(&reason.as_str()),
         _ => false,
     };
-    match failure.repeated && is_passing {
+    match failure.repeated && is_transient {
         true => Error::Unknown {
             message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),
         },

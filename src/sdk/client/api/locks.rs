@@ -102,7 +102,7 @@ impl Locks {
         let request = v1::LockReleaseRequest { name: copy(name), session_id: session, token, suffix: Bytes::new() };
         let plan = self.client.write("release", Safety::Idempotent).about(session, token);
         let answer = self.client.call(plan, request).await;
-        claim_in(answer.map_err(gone)?.body.claim, "release")
+        claim_in(answer.map_err(release_error)?.body.claim, "release")
     }
 
     /// Releases any session's claim by force, and returns the claim. The token ensures that no
@@ -125,7 +125,7 @@ impl Locks {
         }
         let plan = self.client.write("force release", Safety::Idempotent).about(0, token);
         let answer = self.client.call(plan, request).await;
-        claim_in(answer.map_err(gone)?.body.claim, "force release")
+        claim_in(answer.map_err(release_error)?.body.claim, "force release")
     }
 
     /// Sets a semaphore's number of permits, overriding the number in its claims. The setting stays
@@ -149,7 +149,7 @@ impl Locks {
 }
 
 /// Converts a release's failure. If a retry finds no claim, the first attempt may have released it.
-fn gone(failure: Failure) -> Error {
+fn release_error(failure: Failure) -> Error {
     match (failure.repeated, failure.error) {
         (true, Error::NotHeld { message, .. }) => {
             Error::Unknown { message: format!("an earlier attempt may have released it; the last one says: {message}") }

@@ -15,7 +15,7 @@ use super::{
     error::Error,
     plan::{Plan, Safety},
     random::jitter,
-    verdict::{Distrust, Subject, Trouble, Verdict, judge},
+    verdict::{Distrust, Subject, Trouble, Verdict, classify},
 };
 use crate::wire::{Address, HasHeader, Member, NO_ANSWER, UnaryRequest};
 
@@ -84,13 +84,13 @@ impl Dispatcher {
                 return Err(attempts.give_up());
             };
             if let Err(trouble) = self.admit(&address).await {
-                attempts.judged(&address, Verdict::NotDone(trouble))?;
+                attempts.record_failure(&address, Verdict::NotDone(trouble))?;
                 continue;
             }
             if plan.safety == Safety::Once
                 && let Err(verdict) = self.is_alive(&address, plan.patience(attempts.made, Instant::now())).await
             {
-                attempts.judged(&address, verdict)?;
+                attempts.record_failure(&address, verdict)?;
                 continue;
             }
             let sent = Moment::now();
@@ -107,10 +107,10 @@ impl Dispatcher {
                         Err(trouble) => Verdict::NotDone(trouble),
                     }
                 }
-                Ok(Err(status)) => Box::pin(self.verified(&address, judge(&status, plan.subject))).await,
+                Ok(Err(status)) => Box::pin(self.verified(&address, classify(&status, plan.subject))).await,
                 Err(_) => Verdict::Unknown(Trouble::member(NO_ANSWER)),
             };
-            attempts.judged(&address, verdict)?;
+            attempts.record_failure(&address, verdict)?;
         }
     }
 
@@ -128,7 +128,7 @@ impl Dispatcher {
                 return Ok(None);
             }
             let answer = self.ask_members(address, Consistency::Stale, patience).await;
-            let answer = answer.map_err(|status| judge(&status, Subject::default()).not_done())?;
+            let answer = answer.map_err(|status| classify(&status, Subject::default()).not_done())?;
             self.note(address, answer.header());
             Ok(Some(answer))
         };
@@ -214,7 +214,7 @@ impl<'a> Attempts<'a> {
     }
 
     /// Records a failed attempt. Returns an error if the call must not be retried.
-    fn judged(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
+    fn record_failure(&mut self, address: &Address, verdict: Verdict) -> Result<(), Failure> {
         let (trouble, unknown) = match verdict {
             Verdict::Final(error) => return Err(self.failure(error)),
             Verdict::NotDone(trouble) => (trouble, false),

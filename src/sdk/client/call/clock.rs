@@ -66,7 +66,7 @@ fn since_boot() -> Duration {
 
 /// Reports to the simulation that the renewal sent at `sent` was acknowledged.
 #[cfg(madsim)]
-pub(crate) fn tell_renewed(session: u64, ttl: Duration, sent: Moment) {
+pub(crate) fn report_renewal(session: u64, ttl: Duration, sent: Moment) {
     let now = madsim::time::TimeHandle::current().elapsed();
     let sent = now.saturating_sub(sent.instant.elapsed());
     ringfence_probes::hooks::renewed(session, ttl, u64::try_from(sent.as_nanos()).unwrap_or(u64::MAX));

@@ -29,7 +29,7 @@ pub(crate) struct Dispatcher {
     /// Lock order: take this before `router`.
     binding: Mutex<Binding>,
     /// The client uses only the configured endpoints, and ignores discovered members.
-    keeps_to_named: bool,
+    skips_discovery: bool,
 }
 
 /// The time and result of a member's last health check. Locked during a check, so that concurrent
@@ -49,7 +49,7 @@ impl Dispatcher {
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint or an empty list.
     pub(crate) fn new(endpoints: &[String], dialer: Dialer, retry: RetryPolicy) -> Result<Self> {
-        let keeps_to_named = dialer.keeps_to_named();
+        let skips_discovery = dialer.skips_discovery();
         let pool = Arc::new(Pool::new(dialer));
         let seeds: Result<Vec<Address>, String> = endpoints.iter().map(|endpoint| pool.address(endpoint)).collect();
         let seeds = seeds.and_then(|seeds| match seeds.is_empty() {
@@ -66,7 +66,7 @@ impl Dispatcher {
             router: Mutex::new(Router::new(seeds, home)),
             refresh: Mutex::default(),
             binding: Mutex::default(),
-            keeps_to_named,
+            skips_discovery,
         })
     }
 
@@ -169,7 +169,7 @@ impl Dispatcher {
         if self.binding.lock().origin(answer.header.as_ref()).is_foreign() {
             return false;
         }
-        if self.keeps_to_named {
+        if self.skips_discovery {
             return true;
         }
         let term = answer.header.map(|header| header.term).unwrap_or_default();

@@ -29,7 +29,7 @@ pub(crate) use binding::Origin;
 pub(crate) use cause::Cause;
 pub(crate) use clock::Moment;
 #[cfg(madsim)]
-pub(crate) use clock::tell_renewed;
+pub(crate) use clock::report_renewal;
 pub(crate) use dispatcher::Dispatcher;
 pub use error::{Error, Result};
 pub use freshness::Freshness;
@@ -37,4 +37,4 @@ pub use ids::{Revision, SessionId, Token};
 pub(crate) use plan::{Plan, Safety};
 pub(crate) use random::random_number;
 pub(crate) use router::Toward;
-pub(crate) use verdict::{Distrust, Subject, Trouble, Verdict, judge};
+pub(crate) use verdict::{Distrust, Subject, Trouble, Verdict, classify};

@@ -71,15 +71,15 @@ impl Trouble {
 }
 
 /// Classifies a gRPC status.
-pub(crate) fn judge(status: &Status, subject: Subject) -> Verdict {
+pub(crate) fn classify(status: &Status, subject: Subject) -> Verdict {
     let info = status.get_details_error_info().filter(|info| info.domain == ringfence_proto::ERROR_DOMAIN);
     match info {
-        Some(info) => judge_reason(status, info.reason, info.metadata.into_iter().collect(), subject),
-        None => judge_code(status),
+        Some(info) => classify_reason(status, info.reason, info.metadata.into_iter().collect(), subject),
+        None => classify_code(status),
     }
 }
 
-fn judge_reason(status: &Status, reason: String, metadata: BTreeMap<String, String>, subject: Subject) -> Verdict {
+fn classify_reason(status: &Status, reason: String, metadata: BTreeMap<String, String>, subject: Subject) -> Verdict {
     let message = status.message().to_owned();
     let number = |key: &str| metadata.get(key).and_then(|text| text.parse::<u64>().ok());
     let trouble = |no_leader, member_failed| Trouble {
@@ -109,7 +109,7 @@ fn judge_reason(status: &Status, reason: String, metadata: BTreeMap<String, Stri
     }
 }
 
-fn judge_code(status: &Status) -> Verdict {
+fn classify_code(status: &Status) -> Verdict {
     let sent = !is_unsent(status);
     if wants_tls(status) {
         let message = "the server requires TLS, and this client has none: give it the CA of the servers".to_owned();
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn no_leader_means_not_applied_and_may_name_the_leader() {
         let status = status(Code::Unavailable, "NO_LEADER", &[("leader", "n2:7601"), ("retry_after_ms", "50")]);
-        let Verdict::NotDone(trouble) = judge(&status, subject()) else {
+        let Verdict::NotDone(trouble) = classify(&status, subject()) else {
             panic!("{status:?}");
         };
         assert!(trouble.no_leader && !trouble.member_failed);
@@ -213,18 +213,18 @@ mod tests {
     #[test]
     fn a_broken_connection_leaves_the_outcome_unknown() {
         for code in [Code::Unavailable, Code::Unknown, Code::Cancelled, Code::Internal] {
-            let verdict = judge(&Status::new(code, "broken"), subject());
+            let verdict = classify(&Status::new(code, "broken"), subject());
             assert!(matches!(verdict, Verdict::Unknown(_)), "{code:?}: {verdict:?}");
         }
         for code in [Code::Unknown, Code::Unavailable] {
-            let verdict = judge(&status(code, "OUTCOME_UNKNOWN", &[]), subject());
+            let verdict = classify(&status(code, "OUTCOME_UNKNOWN", &[]), subject());
             assert!(matches!(verdict, Verdict::Unknown(_)), "{code:?}, of present and former members");
         }
     }
 
     #[test]
     fn an_unimplemented_call_suggests_the_wrong_port() {
-        let Verdict::Final(error) = judge(&Status::new(Code::Unimplemented, ""), subject()) else {
+        let Verdict::Final(error) = classify(&Status::new(Code::Unimplemented, ""), subject()) else {
             panic!("no verdict")
         };
         assert!(error.to_string().contains("the port for members"), "{error}");
@@ -233,7 +233,7 @@ mod tests {
     #[test]
     fn refusals_map_to_typed_errors() {
         let expect = |reason: &str, metadata: &[(&str, &str)], error: Error| {
-            let verdict = judge(&status(Code::FailedPrecondition, reason, metadata), subject());
+            let verdict = classify(&status(Code::FailedPrecondition, reason, metadata), subject());
             assert_eq!(verdict, Verdict::Final(error), "{reason}");
         };
         expect("SESSION_EXPIRED", &[], Error::SessionLost { session: 7 });

@@ -15,7 +15,7 @@ const NAME: &str = "examples/leader";
 async fn main() -> Result<()> {
     let client = Client::connect(shared::endpoints()).await?;
     let mut observer = client.election(NAME).observe();
-    let told = tokio::spawn(async move {
+    let printer = tokio::spawn(async move {
         while let Some(Ok(view)) = observer.next().await {
             match view.leader {
                 Some(leader) => println!("  observer: {} leads", String::from_utf8_lossy(&leader.value)),
@@ -43,6 +43,6 @@ async fn main() -> Result<()> {
     println!("the first has gone: the second leads, token {token}");
     second.close().await?;
     tokio::time::sleep(Duration::from_millis(100)).await;
-    told.abort();
+    printer.abort();
     Ok(())
 }

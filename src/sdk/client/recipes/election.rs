@@ -18,7 +18,7 @@ use tokio_stream::StreamExt as _;
 
 use crate::{
     api::{Claim, LeaderView, copy, leader_view},
-    call::{Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Verdict, classify},
     session::Client,
     wire::Address,
 };
@@ -174,7 +174,7 @@ impl ObserverTask {
         let mut client = ElectionClient::new(call.channel.clone());
         let mut answers = match timeout(START_TIMEOUT, client.observe(request)).await {
             Ok(Ok(answers)) => answers.into_inner(),
-            Ok(Err(status)) => return judge(&status, Subject::default()).not_done(),
+            Ok(Err(status)) => return classify(&status, Subject::default()).not_done(),
             Err(_) => return Verdict::NotDone(Trouble::member("no stream for an observer in time")),
         };
         let dispatcher = Arc::clone(&self.dispatcher);
@@ -196,7 +196,7 @@ impl ObserverTask {
                     }
                     Err(trouble) => Verdict::NotDone(trouble),
                 },
-                Some(Err(status)) => judge(&status, Subject::default()),
+                Some(Err(status)) => classify(&status, Subject::default()),
                 None => Verdict::Unknown(Trouble::member("the stream of an observer ended")),
             };
             return match began {

@@ -73,7 +73,7 @@ impl LatchBuilder {
             candidacy: Observable::new(Candidacy::Waiting),
             closing: Observable::new(false),
         });
-        tokio::spawn(stand(shared.clone()));
+        tokio::spawn(run_candidate(shared.clone()));
         LeaderLatch { shared }
     }
 }
@@ -286,7 +286,7 @@ impl Shared {
 }
 
 /// The task behind a latch: campaigns until it is closed.
-async fn stand(shared: Arc<Shared>) {
+async fn run_candidate(shared: Arc<Shared>) {
     let closing = async {
         while !shared.closing.get() {
             shared.closing.later(1).await;
@@ -295,17 +295,17 @@ async fn stand(shared: Arc<Shared>) {
     tokio::select! {
         biased;
         () = closing => {}
-        error = stand_for_ever(&shared) => {
+        error = campaign_forever(&shared) => {
             shared.candidacy.set(Candidacy::Closed { error: Some(error) });
         }
     }
 }
 
 /// Campaigns repeatedly, and returns the first error that a retry can't fix.
-async fn stand_for_ever(shared: &Shared) -> Error {
+async fn campaign_forever(shared: &Shared) -> Error {
     let mut backoff = Backoff::new(&shared.client.dispatcher().retry);
     loop {
-        match stand_once(shared).await {
+        match campaign_once(shared).await {
             Ok(()) => backoff.reset(),
             Err(error @ (Error::Refused { .. } | Error::Protocol { .. } | Error::InvalidArgument { .. })) => {
                 return error;
@@ -320,7 +320,7 @@ async fn stand_for_ever(shared: &Shared) -> Error {
 
 /// Campaigns with one session: opens it, waits, and leads until leadership is lost. Dropping the
 /// future closes the session in the background.
-async fn stand_once(shared: &Shared) -> Result<()> {
+async fn campaign_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
     let wait = QueueWait { name: shared.name.clone(), client, session: &session, bound: None, queued: false };

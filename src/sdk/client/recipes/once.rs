@@ -135,10 +135,10 @@ impl Once {
             let message = "a run needs the exclusive lock of its own name";
             return Err(Error::InvalidArgument { message: message.to_owned() });
         }
-        let mut memory = None;
+        let mut mark_session = None;
         let mut seen = None;
         loop {
-            let mark = found(insist(session, &Txn::new().then(Op::get(self.mark()))).await?);
+            let mark = found(retry_until_answered(session, &Txn::new().then(Op::get(self.mark()))).await?);
             if let Some(run) = mark.as_ref().and_then(finished) {
                 return Ok(OnceTurn::Finished(run));
             }
@@ -151,19 +151,19 @@ impl Once {
                 // The mark is unchanged, so the comparison of the lock's token must have failed.
                 return Err(not_held(claim.token));
             }
-            let memory = match &mut memory {
-                Some(memory) => memory,
-                none => none.insert(self.remember(session).await?),
+            let mark_session = match &mut mark_session {
+                Some(mark_session) => mark_session,
+                none => none.insert(self.open_mark_session(session).await?),
             };
             let run = OnceRun {
                 once: self.clone(),
                 session: session.clone(),
                 token: claim.token,
                 owner: claim.session_owner.clone(),
-                memory: memory.clone(),
+                mark_session: mark_session.clone(),
             };
-            let txn = run.written(RUNNING).when(Compare::mod_revision(self.mark()).equals(revision));
-            if insist(session, &txn).await?.succeeded {
+            let txn = run.set_mark(RUNNING).when(Compare::mod_revision(self.mark()).equals(revision));
+            if retry_until_answered(session, &txn).await?.succeeded {
                 return Ok(OnceTurn::Ours(run));
             }
         }
@@ -171,7 +171,7 @@ impl Once {
 
     /// Opens the session that the mark is bound to. Tries again as long as the lock's session
     /// lives.
-    async fn remember(&self, lock: &Session) -> Result<Session> {
+    async fn open_mark_session(&self, lock: &Session) -> Result<Session> {
         let mut owner = format!("remembers the run {}", String::from_utf8_lossy(&self.name));
         let end = (0..=OWNER_BYTES_MAX.min(owner.len())).rev().find(|&end| owner.is_char_boundary(end));
         owner.truncate(end.unwrap_or_default());
@@ -197,7 +197,7 @@ pub struct OnceRun {
     token: Token,
     owner: String,
     /// The mark's session.
-    memory: Session,
+    mark_session: Session,
 }
 
 impl OnceRun {
@@ -209,17 +209,17 @@ impl OnceRun {
     /// [`Error::Unknown`] or [`Error::SessionLost`] if the session ended before the cluster
     /// answered: if the success wasn't recorded, the next caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OnceMarkNotKept => return retry_until_answered(&self.session, &self.set_mark(DONE)).await.map(drop));
         // From here on, keep the mark's session open even if this future is dropped, because the
         // mark may already record the success.
-        #[cfg(madsim)]
-        ringfence_probes::plant!(OnceMarkNotKept => return insist(&self.session, &self.written(DONE)).await.map(drop));
-        self.memory.leave();
-        let mut answer = insist(&self.session, &self.written(DONE)).await;
+        self.mark_session.leave();
+        let mut answer = retry_until_answered(&self.session, &self.set_mark(DONE)).await;
         if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {
             // Another client closed the mark's session, which deleted the mark.
-            self.memory = self.once.remember(&self.session).await?;
-            self.memory.leave();
-            answer = insist(&self.session, &self.written(DONE)).await;
+            self.mark_session = self.once.open_mark_session(&self.session).await?;
+            self.mark_session.leave();
+            answer = retry_until_answered(&self.session, &self.set_mark(DONE)).await;
         }
         if answer?.succeeded { Ok(()) } else { Err(not_held(self.token)) }
     }
@@ -230,13 +230,13 @@ impl OnceRun {
     /// # Errors
     /// As [`Session::close`]. The next caller still does the work.
     pub async fn give_up(self) -> Result<()> {
-        self.memory.close().await
+        self.mark_session.close().await
     }
 
     /// Builds the transaction that sets the mark to `state` if the lock is still held.
-    fn written(&self, state: &str) -> Txn {
+    fn set_mark(&self, state: &str) -> Txn {
         let value = format!("{state} {}", self.owner);
-        let put = Op::put_with(self.once.mark(), value, PutOptions::new().bind(&self.memory));
+        let put = Op::put_with(self.once.mark(), value, PutOptions::new().bind(&self.mark_session));
         Txn::new().when_holds(&self.once.name, self.token).then(put)
     }
 }
@@ -261,7 +261,7 @@ fn found(answer: TxnResult) -> Option<KeyValue> {
 }
 
 /// Retries an idempotent transaction until it is answered or the session ends.
-async fn insist(session: &Session, txn: &Txn) -> Result<TxnResult> {
+async fn retry_until_answered(session: &Session, txn: &Txn) -> Result<TxnResult> {
     let mut backoff = Backoff::new(&session.client().dispatcher().retry);
     let kv = session.kv();
     loop {

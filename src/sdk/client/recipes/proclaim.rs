@@ -28,7 +28,7 @@ impl Session {
         let (name, value) = (copy(name), copy(value));
         let number = self.number_write().await?;
         let request = v1::ElectionProclaimOnceRequest { name, request_id: Some(number.id), token, value };
-        let insisting = async {
+        let retrying = async {
             while let Err(error) = self.proclaim_once(&request).await {
                 if !matches!(error, Error::Unavailable { .. } | Error::Unknown { .. }) {
                     return Err(error);
@@ -39,7 +39,7 @@ impl Session {
         };
         tokio::select! {
             biased;
-            result = insisting => result,
+            result = retrying => result,
             _ = self.lost() => Err(Error::SessionLost { session: self.id() }),
         }
     }

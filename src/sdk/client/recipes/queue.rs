@@ -18,7 +18,7 @@ use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::Futures
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
-    call::{Backoff, Cause, Error, Result, Subject, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Cause, Error, Result, Subject, Toward, Trouble, Verdict, classify},
     session::{Client, Session},
     wire::{Address, HasHeader as _, UnaryRequest, millis},
 };
@@ -123,7 +123,7 @@ impl QueueWait<'_> {
                 dispatcher.heard(&address, header).await.map_err(Verdict::NotDone)?;
                 Ok(answer)
             }
-            Err(status) => Err(dispatcher.verified(&address, judge(&status, subject)).await),
+            Err(status) => Err(dispatcher.verified(&address, classify(&status, subject)).await),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The pause between attempts to watch a claim.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Waits until a claim is gone from the cluster, by watching its key. Cancel safe.
 pub(crate) async fn revoked(client: &Client, claim: &Claim) {
@@ -41,7 +41,7 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
             Some(Error::Compacted { compacted } | Error::TooSlow { compacted, .. }) if compacted >= from => {
                 from = compacted + 1;
             }
-            _ => sleep(ASK_AGAIN).await,
+            _ => sleep(RETRY_PAUSE).await,
         }
     }
 }

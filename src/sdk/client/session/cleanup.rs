@@ -125,7 +125,7 @@ impl Cleaner {
             Cleanup::Flush(done) => drop(done),
             Cleanup::Close { session, ttl } => {
                 let request = v1::SessionCloseRequest { session_id: session };
-                let _failure = self.insist(request, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
+                let _failure = self.retry_until_answered(request, ttl.min(ATTEMPT_TIME_MAX), &mut first).await;
                 #[cfg(madsim)]
                 if let Some(Failure { error: Error::SessionLost { .. }, repeated: false }) = &_failure {
                     ringfence_probes::hit(ringfence_probes::marks::EXPIRED_WHILE_CUT_OFF);
@@ -134,7 +134,7 @@ impl Cleaner {
             Cleanup::Abandon { session } => self.repeat(v1::SessionCloseRequest { session_id: session }, first).await,
             Cleanup::Release { name, session, token } => {
                 let request = v1::LockReleaseRequest { name, session_id: session, token, suffix: Bytes::new() };
-                self.insist(request, ATTEMPT_TIME_MAX, &mut first).await;
+                self.retry_until_answered(request, ATTEMPT_TIME_MAX, &mut first).await;
             }
             Cleanup::Withdraw { name, session, suffix } => {
                 self.repeat(v1::LockReleaseRequest { name, session_id: session, token: 0, suffix }, first).await;
@@ -146,18 +146,23 @@ impl Cleaner {
     async fn repeat<Q: UnaryRequest>(&self, request: Q, mut first: FirstAttempt) {
         // A refusal may mean that the cleanup overtook that request. Repeat it at once, because an
         // exiting program can't wait for the pauses below.
-        if self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
-            self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
+        if self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
+            self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
         }
         drop(first);
         for pause in RELEASE_AGAIN_AFTER {
             sleep(pause).await;
-            self.insist(request.clone(), ATTEMPT_TIME_MAX, &mut None).await;
+            self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut None).await;
         }
     }
 
     /// Sends the request until the cluster answers. Returns the failure, if there is one.
-    async fn insist<Q: UnaryRequest>(&self, request: Q, time: Duration, first: &mut FirstAttempt) -> Option<Failure> {
+    async fn retry_until_answered<Q: UnaryRequest>(
+        &self,
+        request: Q,
+        time: Duration,
+        first: &mut FirstAttempt,
+    ) -> Option<Failure> {
         let mut failure = self.attempt(request.clone(), time).await;
         if is_unanswered(failure.as_ref()) {
             first.take();

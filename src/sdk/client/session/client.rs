@@ -14,7 +14,7 @@ use tokio::{sync::mpsc, time::Instant};
 
 use super::{
     cleanup::{self, Cleanup, CleanupGuard},
-    renewer::{Renewer, RenewerOrder},
+    renewer::{Renewer, RenewerCommand},
 };
 use crate::{
     call::{Answer, Dispatcher, Error, Failure, Freshness, Plan, Result, RetryPolicy, Revision, Safety},
@@ -90,12 +90,12 @@ impl ClientBuilder {
         let dialer = dialer.map_err(|message| Error::InvalidArgument { message })?;
         let dispatcher = Arc::new(Dispatcher::new(&self.endpoints, dialer, self.retry)?);
         let (cleanups, cleanups_due) = mpsc::unbounded_channel();
-        let (orders, orders_given) = mpsc::unbounded_channel();
-        let renewer = Renewer::new(dispatcher.clone(), orders_given, cleanups.downgrade());
+        let (commands, commands_due) = mpsc::unbounded_channel();
+        let renewer = Renewer::new(dispatcher.clone(), commands_due, cleanups.downgrade());
         tokio::spawn(cleanup::run(dispatcher.clone(), cleanups_due));
         tokio::spawn(renewer.run());
         Ok(Client {
-            shared: Arc::new(Shared { dispatcher, cleanups, orders, level: AtomicU32::new(0) }),
+            shared: Arc::new(Shared { dispatcher, cleanups, commands, level: AtomicU32::new(0) }),
             deadline: self.deadline,
             freshness: Freshness::Linearizable,
         })
@@ -115,7 +115,7 @@ pub struct Client {
 struct Shared {
     dispatcher: Arc<Dispatcher>,
     cleanups: mpsc::UnboundedSender<Cleanup>,
-    orders: mpsc::UnboundedSender<RenewerOrder>,
+    commands: mpsc::UnboundedSender<RenewerCommand>,
     /// The highest feature level that the cluster is known to have. It never decreases.
     level: AtomicU32,
 }
@@ -236,8 +236,8 @@ impl Client {
         CleanupGuard::new(self.shared.cleanups.clone(), cleanup)
     }
 
-    pub(super) fn order(&self, order: RenewerOrder) {
+    pub(super) fn send_to_renewer(&self, command: RenewerCommand) {
         // Sending fails only if the renewer's runtime is gone. The leases then run out.
-        let _ = self.shared.orders.send(order);
+        let _ = self.shared.commands.send(command);
     }
 }

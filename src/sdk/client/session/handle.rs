@@ -16,7 +16,7 @@ use super::{
     cleanup::Cleanup,
     client::Client,
     lease::{Lease, Loss},
-    renewer::RenewerOrder,
+    renewer::RenewerCommand,
 };
 use crate::{
     call::{Error, Failure, Moment, Result, Safety, SessionId},
@@ -25,7 +25,7 @@ use crate::{
 
 /// Maximum number of writes in flight: half of the replies that the cluster remembers for a
 /// session.
-const WRITES_UNDER_WAY_MAX: usize = 32;
+const WRITES_IN_FLIGHT_MAX: usize = 32;
 
 /// How to open a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,17 +115,17 @@ impl Client {
         let ttl = Duration::from_millis(ttl_ms);
         let lease = Arc::new(Lease::new(id, ttl, sent));
         #[cfg(madsim)]
-        crate::call::tell_renewed(id, ttl, sent);
+        crate::call::report_renewal(id, ttl, sent);
         let session = Session {
             inner: Arc::new(Inner {
                 client: self.clone(),
                 lease: lease.clone(),
                 last_write: AtomicU64::new(0),
-                writes: Semaphore::new(WRITES_UNDER_WAY_MAX),
+                writes: Semaphore::new(WRITES_IN_FLIGHT_MAX),
                 closed: AtomicBool::new(false),
             }),
         };
-        self.order(RenewerOrder::Begin(lease));
+        self.send_to_renewer(RenewerCommand::Begin(lease));
         session
     }
 }
@@ -185,7 +185,7 @@ impl Session {
             return Err(lost());
         }
         let (done, acknowledged) = oneshot::channel();
-        self.inner.client.order(RenewerOrder::Renew(self.id(), done));
+        self.inner.client.send_to_renewer(RenewerCommand::Renew(self.id(), done));
         tokio::select! {
             biased;
             answer = acknowledged => answer.map_err(|_| lost()),
@@ -227,7 +227,7 @@ impl Session {
     /// Stops renewing the session without closing it, so that it expires after its TTL.
     pub(crate) fn leave(&self) {
         if !self.inner.closed.swap(true, Ordering::Relaxed) {
-            self.inner.client.order(RenewerOrder::Stop(self.id()));
+            self.inner.client.send_to_renewer(RenewerCommand::Stop(self.id()));
         }
     }
 
@@ -245,7 +245,7 @@ impl Session {
         if inner.closed.swap(true, Ordering::Relaxed) {
             return Ok(None);
         }
-        inner.client.order(RenewerOrder::Stop(self.id()));
+        inner.client.send_to_renewer(RenewerCommand::Stop(self.id()));
         // Closes the session in the background if this call fails or is cancelled.
         let mut guard = inner.client.clean_up_later(inner.closing());
         let request = v1::SessionCloseRequest { session_id: self.id() };
@@ -297,7 +297,7 @@ impl Inner {
     fn close_soon(&self) {
         self.lease.end(Loss::Closed);
         if !self.closed.swap(true, Ordering::Relaxed) {
-            self.client.order(RenewerOrder::Stop(self.lease.id));
+            self.client.send_to_renewer(RenewerCommand::Stop(self.lease.id));
             drop(self.client.clean_up_later(self.closing()));
         }
     }

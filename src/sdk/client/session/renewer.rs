@@ -25,7 +25,7 @@ use super::{
     lease::{Lease, Loss, renewal_period},
 };
 use crate::{
-    call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, judge},
+    call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, classify},
     wire::Address,
 };
 
@@ -37,7 +37,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// A command for the renewer.
 #[derive(Debug)]
-pub(crate) enum RenewerOrder {
+pub(crate) enum RenewerCommand {
     Begin(Arc<Lease>),
     /// Renew now. The renewer signals the sender on acknowledgement, or drops it if the session
     /// ends.
@@ -63,7 +63,7 @@ struct Pending {
 
 pub(crate) struct Renewer {
     dispatcher: Arc<Dispatcher>,
-    orders: mpsc::UnboundedReceiver<RenewerOrder>,
+    commands: mpsc::UnboundedReceiver<RenewerCommand>,
     cleanups: mpsc::WeakUnboundedSender<Cleanup>,
     leases: BTreeMap<SessionId, RenewedLease>,
     pending: BTreeMap<u64, Pending>,
@@ -86,13 +86,13 @@ enum StreamEnd {
 impl Renewer {
     pub(crate) fn new(
         dispatcher: Arc<Dispatcher>,
-        orders: mpsc::UnboundedReceiver<RenewerOrder>,
+        commands: mpsc::UnboundedReceiver<RenewerCommand>,
         cleanups: mpsc::WeakUnboundedSender<Cleanup>,
     ) -> Self {
         let backoff = Backoff::new(&dispatcher.retry);
         Self {
             dispatcher,
-            orders,
+            commands,
             cleanups,
             leases: BTreeMap::new(),
             pending: BTreeMap::new(),
@@ -105,8 +105,8 @@ impl Renewer {
     pub(crate) async fn run(mut self) {
         loop {
             if self.leases.is_empty() {
-                match self.orders.recv().await {
-                    Some(order) => self.obey(order),
+                match self.commands.recv().await {
+                    Some(command) => self.handle(command),
                     None => return,
                 }
                 continue;
@@ -159,19 +159,19 @@ impl Renewer {
         }
     }
 
-    fn obey(&mut self, order: RenewerOrder) {
-        match order {
-            RenewerOrder::Begin(lease) => {
+    fn handle(&mut self, command: RenewerCommand) {
+        match command {
+            RenewerCommand::Begin(lease) => {
                 let due = Instant::now() + renewal_period(lease.ttl);
                 self.leases.insert(lease.id, RenewedLease { lease, due, waiting: Vec::new() });
             }
-            RenewerOrder::Renew(id, waiter) => {
+            RenewerCommand::Renew(id, waiter) => {
                 if let Some(entry) = self.leases.get_mut(&id) {
                     entry.due = Instant::now();
                     entry.waiting.push(waiter);
                 }
             }
-            RenewerOrder::Stop(id) => {
+            RenewerCommand::Stop(id) => {
                 self.leases.remove(&id);
             }
         }
@@ -179,7 +179,7 @@ impl Renewer {
 
     /// Renews on one stream for as long as that works.
     async fn serve(&mut self, address: &Address) -> StreamEnd {
-        // While nothing is due, handle orders without opening a stream.
+        // While nothing is due, handle commands without opening a stream.
         loop {
             match self.next_due() {
                 None => return StreamEnd::Idle,
@@ -187,8 +187,8 @@ impl Renewer {
                 Some(due) => {
                     tokio::select! {
                         biased;
-                        order = self.orders.recv() => match order {
-                            Some(order) => self.obey(order),
+                        command = self.commands.recv() => match command {
+                            Some(command) => self.handle(command),
                             None => return StreamEnd::Ended,
                         },
                         () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
@@ -210,12 +210,12 @@ impl Renewer {
             };
             tokio::select! {
                 biased;
-                order = self.orders.recv() => match order {
-                    Some(order) => {
-                        self.obey(order);
-                        // Batch all queued orders into one message.
-                        while let Ok(order) = self.orders.try_recv() {
-                            self.obey(order);
+                command = self.commands.recv() => match command {
+                    Some(command) => {
+                        self.handle(command);
+                        // Batch all queued commands into one message.
+                        while let Ok(command) = self.commands.try_recv() {
+                            self.handle(command);
                         }
                     }
                     None => return StreamEnd::Ended,
@@ -232,8 +232,8 @@ impl Renewer {
                     Err(status) => return StreamEnd::Broken(trouble_of(&status)),
                 },
                 () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
-                room = sender.reserve(), if full => {
-                    if room.is_err() {
+                permit = sender.reserve(), if full => {
+                    if permit.is_err() {
                         return StreamEnd::Broken(Trouble::member("the stream of renewals ended"));
                     }
                 }
@@ -293,7 +293,7 @@ impl Renewer {
             .map(|(id, _)| *id)
             .collect();
         for ids in due.chunks(SESSIONS_PER_MESSAGE_MAX) {
-            let Ok(room) = sender.try_reserve() else {
+            let Ok(permit) = sender.try_reserve() else {
                 tracing::debug!("the stream of renewals is full");
                 return false;
             };
@@ -307,7 +307,7 @@ impl Renewer {
                 waiting.extend(entry.waiting.drain(..).map(|waiter| (*id, waiter)));
             }
             let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
-            room.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
+            permit.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
             self.pending.insert(self.messages, Pending { sent: now, answer_by, ids: ids.to_vec(), waiting });
         }
         true
@@ -329,7 +329,7 @@ impl Renewer {
             if renewal.alive {
                 entry.lease.renewed(sent);
                 #[cfg(madsim)]
-                crate::call::tell_renewed(renewal.session_id, entry.lease.ttl, pending.sent);
+                crate::call::report_renewal(renewal.session_id, entry.lease.ttl, pending.sent);
             } else {
                 entry.lease.end(Loss::Expired);
                 self.leases.remove(&renewal.session_id);
@@ -365,7 +365,7 @@ impl Renewer {
 }
 
 fn trouble_of(status: &tonic::Status) -> Trouble {
-    match judge(status, Subject::default()) {
+    match classify(status, Subject::default()) {
         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => trouble,
         Verdict::Final(error) => Trouble::member(error.to_string()),
     }

@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// The minimum time between two reads of a token file.
-const LOOK_PAUSE: Duration = Duration::from_secs(5);
+const REREAD_PAUSE: Duration = Duration::from_secs(5);
 
 /// The prefix of a machine token's `authorization` value.
-const OF_A_MACHINE: &str = "Bearer rfm.";
+const MACHINE_TOKEN_PREFIX: &str = "Bearer rfm.";
 
 /// A token that the client sends with each call: from [`Access::login`](crate::Access::login), or
 /// from another issuer that the cluster trusts. See
@@ -28,13 +28,13 @@ pub struct Credentials {
 #[derive(Default)]
 struct Current {
     value: Option<MetadataValue<Ascii>>,
-    looked: Option<Instant>,
+    read_at: Option<Instant>,
 }
 
 impl Credentials {
     /// Uses a fixed token.
     pub fn token(token: impl AsRef<str>) -> Self {
-        let current = Current { value: value(token.as_ref()), looked: None };
+        let current = Current { value: value(token.as_ref()), read_at: None };
         Self { file: None, current: Arc::new(Mutex::new(current)) }
     }
 
@@ -45,9 +45,12 @@ impl Credentials {
     }
 
     /// Whether this is a machine token, which only the member that issued it accepts.
-    pub(super) fn is_of_one_member(&self) -> bool {
+    pub(super) fn is_machine_token(&self) -> bool {
         let value = self.authorization();
-        value.as_ref().and_then(|value| value.to_str().ok()).is_some_and(|value| value.starts_with(OF_A_MACHINE))
+        value
+            .as_ref()
+            .and_then(|value| value.to_str().ok())
+            .is_some_and(|value| value.starts_with(MACHINE_TOKEN_PREFIX))
     }
 
     /// Returns the current value of the `authorization` header. If the token file can't be read,
@@ -55,9 +58,9 @@ impl Credentials {
     pub(super) fn authorization(&self) -> Option<MetadataValue<Ascii>> {
         let mut current = self.current.lock();
         if let Some(file) = &self.file
-            && current.looked.is_none_or(|looked| looked.elapsed() >= LOOK_PAUSE)
+            && current.read_at.is_none_or(|read_at| read_at.elapsed() >= REREAD_PAUSE)
         {
-            current.looked = Some(Instant::now());
+            current.read_at = Some(Instant::now());
             match std::fs::read_to_string(file) {
                 Ok(token) => current.value = value(&token),
                 Err(error) => tracing::warn!(file = %file.display(), %error, "the token can't be read"),

@@ -48,18 +48,19 @@ mod tests {
             let link = |inner: Option<Box<Link>>, words: &&'static str| Some(Box::new(Link(words, inner)));
             links.iter().rev().fold(None, link).map(|outer| -> Box<dyn Error + Send + Sync> { outer })
         };
-        let told = |code, message: &str, links: &[&'static str]| {
+        let described = |code, message: &str, links: &[&'static str]| {
             let mut status = Status::new(code, message);
             if let Some(source) = chain(links) {
                 status.set_source(std::sync::Arc::from(source));
             }
             describe(&status, true)
         };
-        assert_eq!(told(Code::Cancelled, "Timeout expired", &["Timeout expired"]), NO_ANSWER);
-        assert_eq!(told(Code::DeadlineExceeded, "deadline", &[]), NO_ANSWER);
-        let broken = told(Code::Unknown, "transport error", &["transport error", "connection error", "broken pipe"]);
+        assert_eq!(described(Code::Cancelled, "Timeout expired", &["Timeout expired"]), NO_ANSWER);
+        assert_eq!(described(Code::DeadlineExceeded, "deadline", &[]), NO_ANSWER);
+        let broken =
+            described(Code::Unknown, "transport error", &["transport error", "connection error", "broken pipe"]);
         assert_eq!(broken, "transport error: broken pipe");
-        let nested = told(Code::Unknown, "h2: broken pipe", &["h2: broken pipe", "broken pipe"]);
+        let nested = described(Code::Unknown, "h2: broken pipe", &["h2: broken pipe", "broken pipe"]);
         assert_eq!(nested, "h2: broken pipe");
     }
 

@@ -54,7 +54,7 @@ pub(crate) struct Member {
 #[derive(Debug)]
 struct SharedConnection {
     channel: Channel,
-    room: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 }
 
 /// A slot for one long call on a connection. Dropping it frees the slot.
@@ -151,13 +151,13 @@ impl Member {
     pub(crate) fn long(&self) -> LongCall {
         let mut connections = self.long.lock();
         loop {
-            for SharedConnection { channel, room } in connections.iter() {
-                if let Ok(permit) = room.clone().try_acquire_owned() {
+            for SharedConnection { channel, slots } in connections.iter() {
+                if let Ok(permit) = slots.clone().try_acquire_owned() {
                     return LongCall { channel: channel.clone(), _permit: permit };
                 }
             }
             let channel = connect(&self.dialer, &self.address, LONG_WINDOW_BYTES);
-            connections.push(SharedConnection { channel, room: Arc::new(Semaphore::new(LONG_CALLS_MAX)) });
+            connections.push(SharedConnection { channel, slots: Arc::new(Semaphore::new(LONG_CALLS_MAX)) });
         }
     }
 }

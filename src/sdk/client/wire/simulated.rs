@@ -38,7 +38,7 @@ impl Dialer {
         Traces::default()
     }
 
-    pub(crate) fn keeps_to_named(&self) -> bool {
+    pub(crate) fn skips_discovery(&self) -> bool {
         false
     }
 

@@ -14,8 +14,8 @@ use tokio::{
 };
 
 use super::{
-    gate::Gate,
     inbox::Inbox,
+    isolation::Isolation,
     keys::SHARES,
     record::Stuck,
     report::{Report, WorkerLoad},
@@ -24,7 +24,7 @@ use super::{
 use crate::error::{Error, Result};
 
 /// The pause after a failed call to the cluster, and between checks for workers of newer versions.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// A persistent error is logged this often, and counts as resolved after twice this time without a
 /// recurrence.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ pub(super) struct Engine {
     pub(super) slots: Semaphore,
     pub(super) admissions: Semaphore,
     pub(super) loads: Semaphore,
-    pub(super) gate: Gate,
+    pub(super) isolation: Isolation,
     pub(super) inbox: Inbox,
     /// Becomes true when the worker is asked to stop.
     pub(super) stopping: watch::Sender<bool>,
@@ -93,7 +93,7 @@ impl Engine {
             loads: Semaphore::new(LOADS),
             settings,
             steps,
-            gate: Gate::default(),
+            isolation: Isolation::default(),
             inbox: Inbox::new(),
             stopping: watch::channel(false).0,
             denied: watch::channel(None).0,
@@ -109,7 +109,7 @@ impl Engine {
         self.is_newest.load(Ordering::Relaxed)
     }
 
-    pub(super) async fn look_at_versions(&self) -> Result<()> {
+    pub(super) async fn check_versions(&self) -> Result<()> {
         let workers = self.settings.keys.workers(&self.client).await?;
         self.is_newest.store(workers.keys().all(|version| *version <= self.settings.version), Ordering::Relaxed);
         Ok(())

@@ -146,7 +146,7 @@ impl Tray {
     /// deletion.
     pub(super) fn settle(&self, kind: Kind, id: &str, request: &KeyValue) {
         let requests = &mut self.requests.lock()[kind as usize];
-        if requests.get(id).is_some_and(|known| known.mod_revision == request.mod_revision) {
+        if requests.get(id).is_some_and(|cached| cached.mod_revision == request.mod_revision) {
             requests.remove(id);
         }
     }

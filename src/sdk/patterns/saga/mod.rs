@@ -22,11 +22,11 @@
 mod definition;
 mod driver;
 mod engine;
-mod gate;
 mod history;
 mod inbox;
 mod info;
 mod input;
+mod isolation;
 mod keys;
 mod record;
 mod report;

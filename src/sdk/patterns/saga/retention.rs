@@ -119,16 +119,16 @@ impl Index {
     }
 }
 
-async fn limit_of_state(engine: &Engine, known: &mut Option<(Instant, u64)>) -> Result<u64> {
-    if let Some((_, bytes)) = known.filter(|(at, _)| at.elapsed() < LIMIT_VALID) {
+async fn limit_of_state(engine: &Engine, cached: &mut Option<(Instant, u64)>) -> Result<u64> {
+    if let Some((_, bytes)) = cached.filter(|(at, _)| at.elapsed() < LIMIT_VALID) {
         return Ok(bytes);
     }
     let status = engine.client.cluster().status(true).await?;
-    *known = status
+    *cached = status
         .members
         .iter()
         .map(|member| member.state_bytes_max)
         .find(|bytes| *bytes > 0)
         .map(|bytes| (Instant::now(), bytes));
-    Ok(known.map_or(u64::MAX, |(_, bytes)| bytes))
+    Ok(cached.map_or(u64::MAX, |(_, bytes)| bytes))
 }

@@ -207,9 +207,9 @@ impl Runs {
         let has_workers = !self.workers().await?.is_empty();
         let needs_worker = action == Action::Retry && matches!(record.stuck, Some(Stuck::Input | Stuck::Room));
         if !has_workers && !needs_worker {
-            let obey = |record: &mut Record| _ = record.obey(&ask);
+            let apply_request = |record: &mut Record| _ = record.apply_request(&ask);
             let txn = Txn::new().then(Op::delete(self.keys.ask(id)));
-            if unowned::change(&self.client, &self.keys, id, &stored, txn, obey).await? {
+            if unowned::change(&self.client, &self.keys, id, &stored, txn, apply_request).await? {
                 return Ok(Asked::Applied);
             }
         }
@@ -228,7 +228,7 @@ impl Runs {
     async fn cancel(&self, id: &str, request: &KeyValue, ask: &Ask) -> Result<bool> {
         let (data, started_ms) = (input::parse(&request.value).unwrap_or_default(), request.modified_wall_ms);
         let mut record = Record { state: RunState::Running, data, started_ms, ..Record::default() };
-        record.obey(ask);
+        record.apply_request(ask);
         record.state = RunState::Undone;
         record.reserve(0);
         let [done, run, new] = self.places(id);

@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{
     driver::{Driver, Origin},
-    engine::{Engine, LOOK_AGAIN, Tally},
+    engine::{Engine, RETRY_PAUSE, Tally},
     keys::{id_in, read_all},
     record::Record,
     wait::{now_ms, time_until},
@@ -35,16 +35,16 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
             Ok(loaded) => break loaded,
             Err(error) => engine.report(error),
         }
-        if timeout(LOOK_AGAIN, share.leaving()).await.is_ok() {
+        if timeout(RETRY_PAUSE, share.leaving()).await.is_ok() {
             return;
         }
     };
     let mut due: Vec<String> = open.keys().cloned().chain(tray.ids()).collect();
-    let (mut bells, mut drivers) = (BTreeMap::<String, Arc<Notify>>::new(), FuturesUnordered::new());
+    let (mut wakeups, mut drivers) = (BTreeMap::<String, Arc<Notify>>::new(), FuturesUnordered::new());
     while !share.is_leaving() {
         for id in due.drain(..) {
-            if let Some(bell) = bells.get(&id) {
-                bell.notify_one();
+            if let Some(wakeup) = wakeups.get(&id) {
+                wakeup.notify_one();
                 continue;
             }
             let was_waiting = waiting.remove(&id);
@@ -53,15 +53,15 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
                 None if was_waiting || tray.has_signals(&id) => Origin::Woken,
                 None => Origin::Request,
             };
-            let bell = bells.entry(id.clone()).or_default().clone();
-            drivers.push(Driver::new(engine, share, id, bell).drive(origin));
+            let wakeup = wakeups.entry(id.clone()).or_default().clone();
+            drivers.push(Driver::new(engine, share, id, wakeup).drive(origin));
         }
         tokio::select! {
             biased;
             () = share.leaving() => {}
             ids = tray.arrivals() => due.extend(ids),
             Some(left) = drivers.next() => {
-                bells.remove(&left.id);
+                wakeups.remove(&left.id);
                 if let Some(wait) = left.wait {
                     waiting.insert(&left.id, wait.until_ms);
                 }

@@ -12,7 +12,7 @@ use ringfence_client::{Client, Compare, Op, Txn};
 use tokio::time::sleep;
 
 use super::{
-    engine::{Engine, LOOK_AGAIN},
+    engine::{Engine, RETRY_PAUSE},
     inbox::Kind,
     keys::{Keys, SHARES},
     report::WorkerLoad,
@@ -45,7 +45,7 @@ impl Worker {
         let engine = Arc::new(Engine::new(client, settings, steps));
         check_rights(&engine).await?;
         fix_format(&engine).await?;
-        engine.look_at_versions().await?;
+        engine.check_versions().await?;
         let (serving, weighing, feed) = (engine.clone(), engine.clone(), Mutex::new(Weak::new()));
         let shards = shards.run_weighed(
             move |share| serve(serving.clone(), share, shared_feed(&feed, &serving)),
@@ -148,7 +148,7 @@ async fn watch_requests(engine: Arc<Engine>) {
         repeat(&engine, || inbox.follow(client, Kind::New, &new)),
         repeat(&engine, || inbox.follow(client, Kind::Ask, &ask)),
         OptionFuture::from(signals),
-        repeat(&engine, || engine.look_at_versions()),
+        repeat(&engine, || engine.check_versions()),
     )
     .await;
 }
@@ -158,7 +158,7 @@ async fn repeat<T, F: Future<Output = Result<T>>>(engine: &Engine, job: impl Fn(
         if let Err(error) = job().await {
             engine.report(error);
         }
-        sleep(LOOK_AGAIN).await;
+        sleep(RETRY_PAUSE).await;
     }
 }
 

@@ -62,17 +62,17 @@ impl Reactor<'_> {
         // One of the first stored events may have crashed the previous owner. So each attempt at
         // those events is recorded before the handler runs.
         let mut suspects = UNSAVED_MAX;
-        let mut look_at = Instant::now() + AGAIN_PAUSE;
+        let mut check_at = Instant::now() + AGAIN_PAUSE;
         loop {
             let mut next = pin!(feed.next());
             let deliveries = loop {
                 tokio::select! {
                     biased;
-                    () = sleep_until(look_at) => {}
+                    () = sleep_until(check_at) => {}
                     deliveries = &mut next => break deliveries?,
                 }
                 self.handle_requested().await?;
-                look_at = Instant::now() + AGAIN_PAUSE;
+                check_at = Instant::now() + AGAIN_PAUSE;
             };
             let mut since = Instant::now();
             for (count, delivery) in (1..).zip(&deliveries) {

@@ -240,8 +240,8 @@ impl Streams {
     }
 
     async fn session(&self) -> Result<Session> {
-        let known = self.shared.session.lock().clone().filter(Session::is_valid);
-        if let Some(session) = known {
+        let cached = self.shared.session.lock().clone().filter(Session::is_valid);
+        if let Some(session) = cached {
             return Ok(session);
         }
         let session = self.client.open_session(SessionOptions::new()).await?;

@@ -22,7 +22,7 @@ use super::{
     records::SLOTS,
     state::{Shared, State},
 };
-use crate::{error::Error, service::is_lasting};
+use crate::{error::Error, service::is_permanent};
 
 /// The reason why a call has no result. The service was called only for `Failed` and `Lost`.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -238,7 +238,7 @@ async fn take_slot(shared: &Shared, at_once: u32) -> Result<Slot, CallError> {
     match if wait.is_zero() { lock.try_acquire().await } else { lock.wait(wait).acquire().await } {
         Ok(guard) => Ok(Slot { guard, _counted: counted }),
         Err(ClientError::LockHeld { .. }) => Err(CallError::Full),
-        Err(error) if is_lasting(&error) => Err(CallError::Unusable(error.into())),
+        Err(error) if is_permanent(&error) => Err(CallError::Unusable(error.into())),
         Err(_) => Err(CallError::Full),
     }
 }

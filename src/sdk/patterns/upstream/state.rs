@@ -19,7 +19,7 @@ use crate::{
     contact::Contact,
     error::{Error, Result},
     names::check_name,
-    service::{TTL_DEFAULT, check_address, is_lasting},
+    service::{TTL_DEFAULT, check_address, is_permanent},
 };
 
 /// The largest `at_once`. A session holds at most 10 000 claims, and each call in flight or waiting
@@ -203,7 +203,7 @@ impl Shared {
     /// Records a source's startup result. After its first success, its errors no longer fail calls.
     pub fn answered(&self, source: Source, answer: ringfence_client::Result<()>) {
         let works_alone = self.settings.addresses.is_some() && self.settings.local_per_second.is_some();
-        let answer = answer.or_else(|error| if works_alone && !is_lasting(&error) { Ok(()) } else { Err(error) });
+        let answer = answer.or_else(|error| if works_alone && !is_permanent(&error) { Ok(()) } else { Err(error) });
         let startup = &mut self.state.lock().startup[source as usize];
         if !matches!(startup, Some(Ok(()))) {
             *startup = Some(answer.map_err(Error::from));
@@ -213,7 +213,7 @@ impl Shared {
 
     /// Stores and logs a permanent error of the background task. Ignores the errors of an outage.
     pub fn refused(&self, error: ringfence_client::Error) {
-        if is_lasting(&error) && self.state.lock().refusal.replace(error.clone().into()).is_none() {
+        if is_permanent(&error) && self.state.lock().refusal.replace(error.clone().into()).is_none() {
             tracing::warn!(upstream = self.settings.name, %error, "the cluster refuses this caller");
         }
     }

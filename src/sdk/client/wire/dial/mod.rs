@@ -66,8 +66,8 @@ impl Dialer {
 
     /// Whether the client must use only the configured endpoints, because other members reject its
     /// machine token.
-    pub(crate) fn keeps_to_named(&self) -> bool {
-        self.credentials.as_ref().is_some_and(Credentials::is_of_one_member)
+    pub(crate) fn skips_discovery(&self) -> bool {
+        self.credentials.as_ref().is_some_and(Credentials::is_machine_token)
     }
 
     /// The scheme of the members' addresses.

@@ -167,16 +167,16 @@ impl Queue {
         if let Some(id) = self.cancels.pop_front() {
             return Some(PipelinedCall { id, call: Some(Call::Cancel(PipelineCancel {})), ..PipelinedCall::default() });
         }
-        if self.has_room() { self.unsent.pop_front() } else { None }
+        if self.has_capacity() { self.unsent.pop_front() } else { None }
     }
 
     /// Whether the member accepts another call.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.waiting.len().saturating_sub(self.unsent.len()) < SENT_MAX
     }
 
     fn can_send(&self) -> bool {
-        self.asks || !self.cancels.is_empty() || !self.unsent.is_empty() && self.has_room()
+        self.asks || !self.cancels.is_empty() || !self.unsent.is_empty() && self.has_capacity()
     }
 
     fn wake(&mut self) {

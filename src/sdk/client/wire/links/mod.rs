@@ -75,14 +75,14 @@ impl Links {
         request: &Q,
         timeout: Option<Duration>,
     ) -> Option<Result<Q::Answer, Status>> {
-        let _room = self.waits.try_acquire().ok()?;
+        let _slot = self.waits.try_acquire().ok()?;
         self.ask(request, timeout).await
     }
 
     /// Opens a watch, and returns its sender and its stream. `None` means that the caller must use
     /// gRPC.
     pub(super) async fn watch(&self, create: WatchRequest) -> Result<Option<OpenWatch>, Status> {
-        let Ok(room) = self.watches.clone().try_acquire_owned() else { return Ok(None) };
+        let Ok(slot) = self.watches.clone().try_acquire_owned() else { return Ok(None) };
         let Some(wire) = self.opener.open(Kind::Watches).await? else { return Ok(None) };
         let (questions, more) = mpsc::channel(1);
         let requests = tokio_stream::once(create).chain(ReceiverStream::new(more));
@@ -90,7 +90,7 @@ impl Links {
         // One queued ping is enough.
         let ask = move || drop(questions.try_send(WatchRequest::default()));
         let kept = move |answer| {
-            let _ = &room;
+            let _ = &slot;
             answer
         };
         Ok(Some((further, watchdog::carry(wire, requests, ask).map(kept).boxed())))

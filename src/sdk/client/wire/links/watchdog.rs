@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::wire::requests::{Answers, MESSAGE_BYTES_MAX};
 
 /// The interval between pings. A member that misses two in a row counts as dead.
-const ASK_INTERVAL: Duration = Duration::from_secs(3);
+const PING_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Sends messages on a link, and returns the stream of answers. `ask` adds a ping to the messages.
 pub(super) fn carry<Sent, Come, S, F>(wire: Box<dyn Wire>, messages: S, ask: F) -> Answers<Come>
@@ -32,17 +32,17 @@ where
 struct Watchdog<S, F> {
     answers: S,
     ask: F,
-    looks: Interval,
+    ticks: Interval,
     /// Pings sent since the last answer.
     unanswered: u32,
 }
 
 impl<S, F> Watchdog<S, F> {
     fn new(answers: S, ask: F) -> Self {
-        let mut looks = interval_at(Instant::now() + ASK_INTERVAL, ASK_INTERVAL);
+        let mut ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         // If the stream wasn't polled for a while, missed ticks must not count against the member.
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { answers, ask, looks, unanswered: 0 }
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { answers, ask, ticks, unanswered: 0 }
     }
 }
 
@@ -58,7 +58,7 @@ where
             self.unanswered = 0;
             return Poll::Ready(answer);
         }
-        while self.looks.poll_tick(context).is_ready() {
+        while self.ticks.poll_tick(context).is_ready() {
             if self.unanswered == 2 {
                 return Poll::Ready(Some(Err(Status::unavailable("the member says nothing"))));
             }
@@ -92,6 +92,6 @@ mod tests {
         }
         let since = Instant::now();
         assert!(answers.next().await.unwrap().is_err());
-        assert_eq!(since.elapsed(), 3 * ASK_INTERVAL);
+        assert_eq!(since.elapsed(), 3 * PING_INTERVAL);
     }
 }

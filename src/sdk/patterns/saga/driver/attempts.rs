@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// The longest pause that a service may request. A longer one is probably in the wrong unit.
-const ASKED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Polling starts at this step of the backoff, which is 0.8 s, and doubles from there.
 const POLLS_FROM: u32 = 4;
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(60);
@@ -66,7 +66,7 @@ impl Driver<'_> {
             // of this one may need it.
             self.slot = None;
         }
-        let Some(_pass) = self.unless_interrupted(self.engine.gate.enter(record.is_suspect())).await else {
+        let Some(_pass) = self.unless_interrupted(self.engine.isolation.enter(record.is_suspect())).await else {
             return Ok(());
         };
         if record.is_suspect()
@@ -76,27 +76,28 @@ impl Driver<'_> {
         }
         let _busy = self.engine.tally(self.share.number()).busy();
         (record.marked, record.wait) = (false, None);
-        let asked = tokio::select! {
+        let requested = tokio::select! {
             biased;
-            asked = self.attempt(index, &mut record) => asked,
-            () = self.overruled() => None,
+            requested = self.attempt(index, &mut record) => requested,
+            () = self.interrupted() => None,
         };
-        self.schedule(step, &mut record, asked);
+        self.schedule(step, &mut record, requested);
         self.save(record, Txn::new()).await.map(drop)
     }
 
-    /// Schedules the next attempt. `asked` is the pause that the service requested, if any.
-    fn schedule(&mut self, step: &StepSettings, record: &mut Record, asked: Option<Duration>) {
-        let (seed, asked) = (self.share.session().id() ^ self.revision, asked.map(|pause| pause.min(ASKED_PAUSE_MAX)));
+    /// Schedules the next attempt. `requested` is the pause that the service requested, if any.
+    fn schedule(&mut self, step: &StepSettings, record: &mut Record, requested: Option<Duration>) {
+        let (seed, requested) =
+            (self.share.session().id() ^ self.revision, requested.map(|pause| pause.min(REQUESTED_PAUSE_MAX)));
         let (pause, kind) = match (&record.pending, record.failures) {
             (None, 0) => return self.paused_until = None,
             (Some(pending), 0) => {
                 let usual = backoff(pending.polls.saturating_add(POLLS_FROM), POLL_PAUSE_MAX, seed);
-                (asked.unwrap_or(usual).max(POLL_PAUSE_MIN), Some(WaitKind::Service))
+                (requested.unwrap_or(usual).max(POLL_PAUSE_MIN), Some(WaitKind::Service))
             }
             (_, failures) => {
                 let usual = backoff(failures, self.engine.settings.pause_max, seed);
-                (asked.unwrap_or_default().max(usual), asked.map(|_| WaitKind::Retry))
+                (requested.unwrap_or_default().max(usual), requested.map(|_| WaitKind::Retry))
             }
         };
         let pause = deadline_ms(step, record).map_or(pause, |end_ms| pause.min(time_until(end_ms)));
@@ -110,10 +111,10 @@ impl Driver<'_> {
     /// Waits until a running attempt must be dropped: an operator's request has arrived, or the
     /// worker is stopping and its grace period is over. A share that moves to another worker
     /// doesn't interrupt its attempts.
-    async fn overruled(&self) {
-        let asked = async {
+    async fn interrupted(&self) {
+        let requested = async {
             while self.tray.get(Kind::Ask, &self.id).is_none() {
-                self.bell.notified().await;
+                self.wakeup.notified().await;
             }
         };
         let stopped = async {
@@ -124,7 +125,7 @@ impl Driver<'_> {
         };
         tokio::select! {
             biased;
-            () = asked => {}
+            () = requested => {}
             () = stopped => {}
         }
     }
@@ -145,7 +146,7 @@ impl Driver<'_> {
         };
         let call = catch_panic(trace::scope(step.traceparent().to_owned(), call).instrument(span));
         let ended = timeout(within, call).await;
-        record.acquit();
+        record.clear_suspicion();
         let answer = match ended {
             Ok(Ok(Some(Ok(answer)))) => answer,
             Ok(Ok(Some(Err(why)))) => {
@@ -160,7 +161,7 @@ impl Driver<'_> {
             Ok(Err(panic)) => Err(StepError::retry(format!("the step panicked: {panic}"))),
             Err(_) => Err(StepError::retry(format!("the step did not end within {within:?}"))),
         };
-        let (why, asked) = answer.as_ref().err().map(|error| (error.to_string(), error.pause)).unzip();
+        let (why, requested) = answer.as_ref().err().map(|error| (error.to_string(), error.pause)).unzip();
         let outcome = match answer {
             Ok(data) => {
                 record.succeed("done", data);
@@ -188,7 +189,7 @@ impl Driver<'_> {
             why: why.as_deref(),
             parent,
         });
-        asked.flatten()
+        requested.flatten()
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     error::Result,
     names::check_id,
     saga::{
-        engine::LOOK_AGAIN,
+        engine::RETRY_PAUSE,
         inbox::Kind,
         input::{self, Data},
         record::{Ask, Record, RunState, Stuck},
@@ -70,10 +70,10 @@ impl Driver<'_> {
         match (Ask::decode(&request), self.record.clone(), stored) {
             (Ok(ask), Some(mut record), _) => {
                 let (stuck, step) = (record.stuck, record.step().to_owned());
-                let (applies, action, reason) = (record.obey(&ask), ask.action, &ask.reason);
+                let (applies, action, reason) = (record.apply_request(&ask), ask.action, &ask.reason);
                 tracing::info!(saga, id = self.id, step, ?action, reason, applies, "an operator's request");
                 if applies && record.state == RunState::Running && matches!(stuck, Some(Stuck::Input | Stuck::Room)) {
-                    txn = self.mend(&mut record, txn).await?;
+                    txn = self.prepare_retry(&mut record, txn).await?;
                 }
                 self.paused_until = None;
                 if !self.save(record, txn).await? {
@@ -84,13 +84,13 @@ impl Driver<'_> {
                 // The run belongs to another version, whose workers handle the request. If that
                 // version has none, the newest version adopts the run.
                 if !(self.engine.is_newest() && unowned::hand_over(self.engine, self.share, &self.id, &stored).await?) {
-                    self.rest(Some(Instant::now() + LOOK_AGAIN)).await;
+                    self.rest(Some(Instant::now() + RETRY_PAUSE)).await;
                 }
                 self.is_unsure = true;
                 return Ok(());
             }
             (Ok(_), None, None) if self.engine.client.kv().get(self.keys.waiting(&self.id)).await?.is_some() => {
-                self.rest(Some(Instant::now() + LOOK_AGAIN)).await;
+                self.rest(Some(Instant::now() + RETRY_PAUSE)).await;
                 return Ok(());
             }
             (ask, ..) => {
@@ -107,7 +107,7 @@ impl Driver<'_> {
 
     /// Prepares a stuck run for a retry: rereads its input, which an operator may have corrected,
     /// and resizes the record for the current `room` setting.
-    async fn mend(&self, record: &mut Record, mut txn: Txn) -> Result<Txn> {
+    async fn prepare_retry(&self, record: &mut Record, mut txn: Txn) -> Result<Txn> {
         if record.stuck == Some(Stuck::Input) {
             let key = self.keys.input(&self.id);
             let input = self.engine.client.kv().get(&key).await?;

@@ -15,7 +15,7 @@ use tokio::{
 use crate::{
     error::{Error, Result},
     saga::{
-        engine::{Engine, LOOK_AGAIN},
+        engine::{Engine, RETRY_PAUSE},
         inbox::{Kind, Tray},
         input,
         keys::{Keys, found},
@@ -55,7 +55,7 @@ pub(in crate::saga) struct Driver<'a> {
     pub(super) share: &'a Share,
     pub(super) id: String,
     /// Notified when a request for this id arrives.
-    pub(super) bell: Arc<Notify>,
+    pub(super) wakeup: Arc<Notify>,
     /// The stored record, if it is readable and of this worker's version.
     pub(super) record: Option<Record>,
     /// The revision of the stored record; 0 if there is none.
@@ -76,14 +76,14 @@ pub(in crate::saga) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(in crate::saga) fn new(engine: &'a Engine, share: &'a Share, id: String, bell: Arc<Notify>) -> Self {
+    pub(in crate::saga) fn new(engine: &'a Engine, share: &'a Share, id: String, wakeup: Arc<Notify>) -> Self {
         Self {
             engine,
             keys: &engine.settings.keys,
             tray: engine.inbox.tray(share.number()),
             share,
             id,
-            bell,
+            wakeup,
             record: None,
             revision: 0,
             is_unsure: false,
@@ -123,7 +123,7 @@ impl<'a> Driver<'a> {
             if let Err(error) = self.turn().await {
                 self.engine.report(error);
                 (self.is_unsure, has_failed, self.slot) = (true, true, None);
-                let _ = timeout(LOOK_AGAIN / 2, self.share.leaving()).await;
+                let _ = timeout(RETRY_PAUSE / 2, self.share.leaving()).await;
             }
             self.admission = None;
         }
@@ -154,7 +154,7 @@ impl<'a> Driver<'a> {
         }
         if let Some(request) = self.tray.get(Kind::New, &self.id) {
             if self.record.is_none() && !self.engine.is_newest() {
-                self.rest(Some(Instant::now() + LOOK_AGAIN)).await;
+                self.rest(Some(Instant::now() + RETRY_PAUSE)).await;
             } else if self.record.is_some() || self.admit().await {
                 self.take(request).boxed().await?;
             }
@@ -226,7 +226,7 @@ impl<'a> Driver<'a> {
             biased;
             () = self.share.leaving() => None,
             done = wait => Some(done),
-            () = self.bell.notified() => None,
+            () = self.wakeup.notified() => None,
         }
     }
 
@@ -251,7 +251,7 @@ impl<'a> Driver<'a> {
 
     /// Reads the record, and drops requests that are no longer stored.
     pub(super) async fn reload(&mut self) -> Result<Option<KeyValue>> {
-        let known = [Kind::New, Kind::Ask].map(|kind| (kind, self.tray.get(kind, &self.id)));
+        let cached = [Kind::New, Kind::Ask].map(|kind| (kind, self.tray.get(kind, &self.id)));
         let keys = [Keys::run, Keys::waiting, Keys::ask].map(|key| Op::get(key(self.keys, &self.id)));
         let answer = self.engine.client.kv().txn(keys.into_iter().fold(self.guarded(), Txn::then)).await?;
         if !answer.succeeded {
@@ -259,9 +259,10 @@ impl<'a> Driver<'a> {
             return Err(ringfence_client::Error::NotHeld { token: self.share.token(), message }.into());
         }
         let [run, new, ask] = found(answer);
-        for ((kind, known), stored) in known.into_iter().zip([new, ask]) {
-            if let Some(known) = known.filter(|known| stored.is_none_or(|kv| kv.mod_revision != known.mod_revision)) {
-                self.tray.settle(kind, &self.id, &known);
+        for ((kind, cached), stored) in cached.into_iter().zip([new, ask]) {
+            if let Some(cached) = cached.filter(|cached| stored.is_none_or(|kv| kv.mod_revision != cached.mod_revision))
+            {
+                self.tray.settle(kind, &self.id, &cached);
             }
         }
         self.adopt(run.as_ref());
@@ -286,7 +287,7 @@ impl<'a> Driver<'a> {
                     error => return Err(error),
                 },
             }
-            sleep(LOOK_AGAIN / 10).await;
+            sleep(RETRY_PAUSE / 10).await;
         }
     }
 
@@ -307,7 +308,7 @@ impl<'a> Driver<'a> {
                         continue;
                     }
                     self.engine.report(error.clone().into());
-                    if timeout(LOOK_AGAIN, self.share.leaving()).await.is_ok() {
+                    if timeout(RETRY_PAUSE, self.share.leaving()).await.is_ok() {
                         return Err(error.into());
                     }
                 }

@@ -34,7 +34,7 @@ impl Driver<'_> {
         if record.wait.is_none_or(|wait| wait.kind != kind) {
             record.wait = Some(Wait { kind, until_ms: time.map(|time| later(began_ms, time)) });
             record.note("waits", None);
-            record.acquit();
+            record.clear_suspicion();
         }
     }
 
@@ -42,7 +42,7 @@ impl Driver<'_> {
     pub(super) async fn end_wait(&mut self, mut record: Record, step: StepKind) -> Result<()> {
         let (name, is_due) = (record.step().to_owned(), record.wait.is_some_and(|wait| wait.is_due()));
         let mut txn = Txn::new();
-        let known = self.tray.signal(&self.id, &name);
+        let cached = self.tray.signal(&self.id, &name);
         match (step, record.wait.map(|wait| wait.kind)) {
             (StepKind::Pause(_), Some(WaitKind::Time)) if is_due => record.succeed("done", None),
             (StepKind::Signal(timeout), Some(WaitKind::Signal)) => {
@@ -63,9 +63,9 @@ impl Driver<'_> {
             _ => {}
         }
         if self.save(record, txn).await?
-            && let Some(known) = known
+            && let Some(cached) = cached
         {
-            self.tray.settle_signal(&self.id, &name, &known);
+            self.tray.settle_signal(&self.id, &name, &cached);
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ fn a_full_history_forgets_its_skips_last() {
     let mut record = Record { steps: (0..64).map(|step| step.to_string()).collect(), ..record() };
     record.size = 0;
     record.reserve(0);
-    record.obey(&Ask { action: Action::Skip, at: None, state: None, reason: None });
+    record.apply_request(&Ask { action: Action::Skip, at: None, state: None, reason: None });
     (0..60).for_each(|_| record.succeed("done", None));
     let fitted = record.fitted();
     assert_eq!((fitted.encode().len(), fitted.history.len() + fitted.forgotten as usize), (record.size, 61));
@@ -60,7 +60,7 @@ fn results_add_up_to_their_limit() {
 #[test]
 fn a_late_skip_does_not_hit_the_next_step() {
     let (mut record, skip) = (record(), Ask { action: Action::Skip, at: Some(0), state: None, reason: None });
-    assert_eq!([record.obey(&skip), record.obey(&skip)], [true, false]);
+    assert_eq!([record.apply_request(&skip), record.apply_request(&skip)], [true, false]);
     assert_eq!(record.at, 1);
 }
 

@@ -62,7 +62,7 @@ impl Record {
     }
 
     /// Resets the crash counters: an attempt has returned, so the run didn't kill its worker.
-    pub fn acquit(&mut self) {
+    pub fn clear_suspicion(&mut self) {
         (self.resumed, self.marked, self.crashes) = (0, false, 0);
     }
 
@@ -117,7 +117,7 @@ impl Record {
     /// Moves to the next step, or to the previous one while undoing. Ends the run if none is left.
     pub fn advance(&mut self) {
         self.leave_step();
-        self.acquit();
+        self.clear_suspicion();
         match self.state {
             RunState::Undoing if self.at == 0 => self.state = RunState::Undone,
             RunState::Undoing => self.at -= 1,
@@ -150,7 +150,7 @@ impl Record {
     }
 
     /// Applies an operator's request. Returns false, with no change, if the run has moved on.
-    pub fn obey(&mut self, ask: &Ask) -> bool {
+    pub fn apply_request(&mut self, ask: &Ask) -> bool {
         if ask.at.is_some_and(|at| at != self.at) || ask.state.is_some_and(|state| state != self.state) {
             return false;
         }

@@ -5,8 +5,8 @@ use ringfence_client::{Error, WatchItem, WatchOptions, Watcher};
 use ringfence_client_fake::{FakeCluster, Fault, client, cluster};
 use tonic::Status;
 
-fn put(world: &FakeCluster, key: &str) -> u64 {
-    world.put(&Bytes::copy_from_slice(key.as_bytes()), &Bytes::new(), None)
+fn put(fake: &FakeCluster, key: &str) -> u64 {
+    fake.put(&Bytes::copy_from_slice(key.as_bytes()), &Bytes::new(), None)
 }
 
 /// Reads events up to this revision.
@@ -23,7 +23,7 @@ async fn revisions(watcher: &mut Watcher, last: u64) -> Vec<u64> {
 
 #[tokio::test]
 async fn events_arrive_once_although_streams_break() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
     assert_eq!(watcher.next_revision(), 1);
@@ -32,10 +32,10 @@ async fn events_arrive_once_although_streams_break() {
             node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);
         }
         for key in 0..5 {
-            put(&world, &format!("a/{key}"));
-            put(&world, "elsewhere");
+            put(&fake, &format!("a/{key}"));
+            put(&fake, "elsewhere");
         }
-        let last = world.revision() - 1;
+        let last = fake.revision() - 1;
         let first = round * 10 + 1;
         let seen = revisions(&mut watcher, last).await;
         assert_eq!(seen, (0..5).map(|n| first + 2 * n).collect::<Vec<_>>());
@@ -45,15 +45,15 @@ async fn events_arrive_once_although_streams_break() {
 
 #[tokio::test]
 async fn events_arrive_once_although_members_die() {
-    let (world, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
     let mut seen = Vec::new();
     for round in 0..6 {
         let victim = round % 3;
-        put(&world, "a/1");
+        put(&fake, "a/1");
         nodes[victim].kill();
-        let last = put(&world, "a/2");
+        let last = put(&fake, "a/2");
         seen.extend(revisions(&mut watcher, last).await);
         nodes[victim].restart();
     }
@@ -62,23 +62,23 @@ async fn events_arrive_once_although_members_die() {
 
 #[tokio::test]
 async fn progress_advances_the_resume_revision() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let options = WatchOptions::prefix("a/").progress(std::time::Duration::from_millis(100));
     let mut watcher = client.watch(options).await.unwrap();
-    put(&world, "elsewhere");
-    put(&world, "elsewhere");
+    put(&fake, "elsewhere");
+    put(&fake, "elsewhere");
     while watcher.next_revision() < 3 {
         let item = watcher.next().await.unwrap().unwrap();
         assert!(matches!(item, WatchItem::Progress(_)));
     }
     // The watch resumes although the history before its position is compacted and its stream
     // breaks.
-    world.compact(2);
+    fake.compact(2);
     for node in &nodes {
         node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);
     }
-    let last = put(&world, "a/1");
+    let last = put(&fake, "a/1");
     loop {
         match watcher.next().await.unwrap().unwrap() {
             WatchItem::Progress(_) => {}
@@ -93,12 +93,12 @@ async fn progress_advances_the_resume_revision() {
 
 #[tokio::test]
 async fn a_compacted_start_revision_is_a_typed_error() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     for _ in 0..5 {
-        put(&world, "a");
+        put(&fake, "a");
     }
-    world.compact(3);
+    fake.compact(3);
     let mut watcher = client.watch(WatchOptions::key("a").from_revision(2)).await.unwrap();
     let error = watcher.next().await.unwrap().unwrap_err();
     assert_eq!(error, Error::Compacted { compacted: 3 });
@@ -109,10 +109,10 @@ async fn a_compacted_start_revision_is_a_typed_error() {
 
 #[tokio::test]
 async fn a_snapshot_that_breaks_starts_over_and_is_followed_from_its_revision() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     for key in 0..5 {
-        put(&world, &format!("a/{key}"));
+        put(&fake, &format!("a/{key}"));
     }
     let mut watcher = client.watch(WatchOptions::prefix("a/").snapshot()).await.unwrap();
     for node in &nodes {
@@ -136,16 +136,16 @@ async fn a_snapshot_that_breaks_starts_over_and_is_followed_from_its_revision() 
         }
     }
     assert_eq!(keys, ["a/0", "a/1", "a/2", "a/3", "a/4"]);
-    let last = put(&world, "a/9");
+    let last = put(&fake, "a/9");
     assert_eq!(revisions(&mut watcher, last).await, [6]);
 }
 
 #[tokio::test]
 async fn a_closed_watcher_gives_nothing_more() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let mut watcher = client.watch(WatchOptions::prefix("")).await.unwrap();
-    put(&world, "a");
+    put(&fake, "a");
     watcher.close();
     assert!(watcher.next().await.is_none());
 }

@@ -12,7 +12,7 @@ fn broken() -> Status {
 
 #[tokio::test]
 async fn writes_go_to_the_leader_and_follow_it() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let kv = client.kv();
     for _ in 0..3 {
@@ -20,7 +20,7 @@ async fn writes_go_to_the_leader_and_follow_it() {
     }
     assert_eq!(nodes[0].calls("put"), 3);
     // The next write's response carries the new term, which makes the client look for the leader.
-    world.lead(2);
+    fake.lead(2);
     kv.put("a", "1").await.unwrap();
     while nodes[1].calls("put") == 0 {
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -33,18 +33,18 @@ async fn writes_go_to_the_leader_and_follow_it() {
 
 #[tokio::test]
 async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     // Older members use another status code.
     let unknown = [Code::Unknown, Code::Unavailable].map(|code| status(code, "OUTCOME_UNKNOWN"));
     for status in unknown.into_iter().chain([broken(), Status::deadline_exceeded("Timeout expired")]) {
-        let before = world.revision();
+        let before = fake.revision();
         for node in &nodes {
             node.faults("put", [Fault::DoneBut(status.clone())]);
         }
         let error = client.kv().put("a", "1").await.unwrap_err();
         assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
-        assert_eq!(world.revision(), before + 1);
+        assert_eq!(fake.revision(), before + 1);
         for node in &nodes {
             while client.kv().put("drain", "").await.is_err() {}
             let _ = node;
@@ -56,7 +56,7 @@ async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
 /// this for a semaphore's permits.
 #[tokio::test]
 async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
-    let (_world, nodes) = cluster();
+    let (_fake, nodes) = cluster();
     let latch = client(&nodes).await.latch("e").start();
     latch.wait_for_leadership().await.unwrap();
     for node in &nodes {
@@ -69,68 +69,68 @@ async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
 
 #[tokio::test]
 async fn a_plain_put_that_was_surely_not_done_is_repeated() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     nodes[0].faults("put", [no_leader(), no_leader()]);
     nodes[1].faults("put", [no_leader()]);
     nodes[2].faults("put", [no_leader()]);
     client.kv().put("a", "1").await.unwrap();
-    assert_eq!(world.get(b"a").unwrap().version, 1);
+    assert_eq!(fake.get(b"a").unwrap().version, 1);
 }
 
 #[tokio::test]
 async fn a_member_that_is_down_is_skipped() {
-    let (world, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     nodes[0].kill();
     // The client never connected to that member, so it knows that nothing was applied there.
     let client = client(&nodes).await;
     for _ in 0..10 {
         client.kv().put("a", "1").await.unwrap();
     }
-    assert_eq!(world.get(b"a").unwrap().version, 10);
+    assert_eq!(fake.get(b"a").unwrap().version, 10);
     assert!(client.kv().get("a").await.unwrap().is_some());
 }
 
 #[tokio::test]
 async fn a_write_that_meets_a_broken_connection_is_done_once_or_unknown() {
-    let (world, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     client.kv().put("a", "1").await.unwrap();
     nodes[0].kill();
     match client.kv().put("a", "2").await {
-        Ok(put) => assert_eq!(world.get(b"a").unwrap().mod_revision, put.revision),
+        Ok(put) => assert_eq!(fake.get(b"a").unwrap().mod_revision, put.revision),
         Err(error) => assert!(matches!(error, Error::Unknown { .. }), "{error:?}"),
     }
-    assert!(world.get(b"a").unwrap().version <= 2);
+    assert!(fake.get(b"a").unwrap().version <= 2);
     let session = client.open_session(Default::default()).await.unwrap();
     nodes[1].kill();
     session.kv().put("b", "1").await.unwrap();
-    assert_eq!(world.get(b"b").unwrap().version, 1);
+    assert_eq!(fake.get(b"b").unwrap().version, 1);
 }
 
 #[tokio::test]
 async fn a_write_within_a_session_is_repeated_and_has_one_effect() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     for node in &nodes {
         node.faults("put", [Fault::DoneBut(broken()), no_leader()]);
     }
     let first = session.kv().put("a", "1").await.unwrap();
-    let kv = world.get(b"a").unwrap();
+    let kv = fake.get(b"a").unwrap();
     assert_eq!((kv.version, kv.mod_revision), (1, first.revision));
     session.kv().put("a", "2").await.unwrap();
-    assert_eq!(world.get(b"a").unwrap().version, 2);
+    assert_eq!(fake.get(b"a").unwrap().version, 2);
 }
 
 #[tokio::test]
 async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() {
     // Only `KEY_IS_CLAIM` is final: the cluster stores it for retries, so it proves that the first
     // attempt failed too.
-    for (reason, is_passing) in
+    for (reason, is_transient) in
         [("STATE_FULL", true), ("FORBIDDEN", true), ("UNIDENTIFIED", true), ("KEY_IS_CLAIM", false)]
     {
-        let (_world, nodes) = cluster();
+        let (_fake, nodes) = cluster();
         let client = client(&nodes).await;
         let session = client.open_session(Default::default()).await.unwrap();
         let refusal = || Fault::Refuse(status(Code::FailedPrecondition, reason));
@@ -139,13 +139,13 @@ async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() 
         let at_once = session.kv().put("a", "1").await.unwrap_err();
         assert!(matches!(at_once, Error::Refused { .. }), "{reason}: {at_once:?}");
         let repeated = session.kv().put("a", "2").await.unwrap_err();
-        assert_eq!(matches!(repeated, Error::Unknown { .. }), is_passing, "{reason}: {repeated:?}");
+        assert_eq!(matches!(repeated, Error::Unknown { .. }), is_transient, "{reason}: {repeated:?}");
     }
 }
 
 #[tokio::test]
 async fn a_read_leaves_a_member_that_hangs() {
-    let (_world, nodes) = cluster();
+    let (_fake, nodes) = cluster();
     let client = client(&nodes).await;
     for node in &nodes[..2] {
         node.faults("range", [Fault::Hang, Fault::Hang]);
@@ -155,7 +155,7 @@ async fn a_read_leaves_a_member_that_hangs() {
 
 #[tokio::test]
 async fn a_write_that_cannot_be_retried_avoids_members_that_hang() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     for node in &nodes[..2] {
         for call in ["members", "put"] {
             node.faults(call, std::iter::repeat_n(Fault::Hang, 1000));
@@ -169,12 +169,12 @@ async fn a_write_that_cannot_be_retried_avoids_members_that_hang() {
     for put in futures::future::join_all(puts).await {
         put.unwrap();
     }
-    assert_eq!(world.get(b"a").unwrap().version, 12);
+    assert_eq!(fake.get(b"a").unwrap().version, 12);
 }
 
 #[tokio::test]
 async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
-    let (_world, mut nodes) = cluster();
+    let (_fake, mut nodes) = cluster();
     let policy = RetryPolicy { attempts_max: 4, ..RetryPolicy::default() };
     let client = builder(&nodes).retry(policy).build().unwrap();
     for node in &nodes {
@@ -199,7 +199,7 @@ async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
 
 #[tokio::test]
 async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
-    let (_world, mut nodes) = cluster();
+    let (_fake, mut nodes) = cluster();
     nodes[2].kill();
     for node in &nodes[..2] {
         for call in ["range", "watch"] {
@@ -220,7 +220,7 @@ async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
 
 #[tokio::test]
 async fn a_refusal_is_final() {
-    let (_world, nodes) = cluster();
+    let (_fake, nodes) = cluster();
     let client = client(&nodes).await;
     nodes[0].faults("put", [Fault::Refuse(status(Code::InvalidArgument, "LIMIT_EXCEEDED"))]);
     let error = client.kv().put("a", "1").await.unwrap_err();

@@ -12,7 +12,7 @@ use tokio::{
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Gate {
+pub(super) struct Isolation {
     suspects: Mutex<()>,
     all: RwLock<()>,
 }
@@ -25,7 +25,7 @@ pub(super) struct Pass<'a> {
     _turn: Option<MutexGuard<'a, ()>>,
 }
 
-impl Gate {
+impl Isolation {
     pub(super) async fn enter(&self, is_suspect: bool) -> Pass<'_> {
         if !is_suspect {
             return Pass { _together: timeout(PATIENCE, self.all.read()).await.ok(), ..Pass::default() };

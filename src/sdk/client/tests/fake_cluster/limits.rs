@@ -7,7 +7,7 @@ use ringfence_client_fake::{client, cluster};
 
 #[tokio::test]
 async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let limited = |name, ttl| client.lock(name).ttl(ttl).max_hold(Duration::from_millis(1)).acquire();
 
@@ -16,13 +16,13 @@ async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released()
     assert_eq!(hung.session().lost().await, Loss::Lapsed);
     client.flush().await;
     assert_eq!(nodes.iter().map(|node| node.calls("renew")).sum::<u64>(), 0);
-    assert_eq!(world.queue(b"hung").len(), 1, "the client closes nothing while the work may run");
+    assert_eq!(fake.queue(b"hung").len(), 1, "the client closes nothing while the work may run");
 
     let stopped = limited("stopped", Duration::from_secs(3600)).await.unwrap();
     assert_eq!(stopped.lost().await, Loss::HeldTooLong);
     assert!(!stopped.is_valid() && stopped.session().is_valid());
     assert!(matches!(stopped.release().await, Err(Error::NotHeld { .. })));
-    assert!(world.queue(b"stopped").is_empty());
+    assert!(fake.queue(b"stopped").is_empty());
 
     let endless = client.lock("endless").max_hold(Duration::MAX).acquire().await.unwrap();
     endless.release().await.unwrap();
@@ -30,7 +30,7 @@ async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released()
 
 #[tokio::test]
 async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     for (lock, cause) in [
@@ -46,12 +46,12 @@ async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
         let error = lock.acquire().await.unwrap_err();
         assert!(matches!(&error, Error::InvalidArgument { message } if message.contains(cause)), "{error}");
     }
-    assert_eq!(world.sessions(), 1);
+    assert_eq!(fake.sessions(), 1);
 }
 
 #[tokio::test]
 async fn newer_calls_name_the_version_that_they_need() {
-    let (_world, nodes) = cluster();
+    let (_fake, nodes) = cluster();
     let client = client(&nodes).await;
     let leader = client.lock("e").priority(1).acquire().await.unwrap();
     assert_eq!(leader.claim().priority(), Some(1));

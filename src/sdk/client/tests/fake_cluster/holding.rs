@@ -13,8 +13,8 @@ fn name(name: &'static str) -> Bytes {
 }
 
 /// Waits until the condition holds. The test hangs if it never does.
-async fn until(world: &FakeCluster, so: impl Fn(&FakeCluster) -> bool) {
-    while !so(world) {
+async fn until(fake: &FakeCluster, so: impl Fn(&FakeCluster) -> bool) {
+    while !so(fake) {
         sleep(Duration::from_millis(5)).await;
     }
 }
@@ -25,7 +25,7 @@ fn short() -> SessionOptions {
 
 #[tokio::test]
 async fn a_session_is_renewed_although_members_die_or_hang() {
-    let (_world, mut nodes) = cluster();
+    let (_fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let options = SessionOptions::new().ttl(Duration::from_secs(3));
     let session = client.open_session(options).await.unwrap();
@@ -44,10 +44,10 @@ async fn a_session_is_renewed_although_members_die_or_hang() {
 
 #[tokio::test]
 async fn a_session_that_the_cluster_ended_is_lost() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(short()).await.unwrap();
-    world.close(session.id()).unwrap();
+    fake.close(session.id()).unwrap();
     assert_eq!(session.lost().await, Loss::Expired);
     assert!(!session.is_valid());
     let error = session.kv().put("a", "1").await.unwrap_err();
@@ -58,20 +58,20 @@ async fn a_session_that_the_cluster_ended_is_lost() {
 /// seed 300638 shows this.
 #[tokio::test]
 async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     nodes[0].faults("try_acquire", [Fault::Refuse(Status::unknown("transport error"))]);
     let guard = client.lock("l").session(&session).try_acquire().await.unwrap();
     let suffix = guard.claim().suffix.clone();
     guard.release().await.unwrap();
-    world.claim(&name("l"), session.id(), &suffix, &name("")).unwrap();
-    until(&world, |world| world.queue(&name("l")).is_empty()).await;
+    fake.claim(&name("l"), session.id(), &suffix, &name("")).unwrap();
+    until(&fake, |fake| fake.queue(&name("l")).is_empty()).await;
 }
 
 #[tokio::test]
 async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
-    let (_world, mut nodes) = cluster();
+    let (_fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(short()).await.unwrap();
     for node in &mut nodes {
@@ -83,19 +83,19 @@ async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
 
 #[tokio::test]
 async fn a_session_is_closed_when_it_is_dropped() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(short()).await.unwrap();
     let clone = session.clone();
     drop(session);
     assert!(clone.is_valid());
     drop(clone);
-    until(&world, |world| world.sessions() == 0).await;
+    until(&fake, |fake| fake.sessions() == 0).await;
 }
 
 #[tokio::test]
 async fn closing_succeeds_when_repeated_or_after_a_lost_response() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     for node in &nodes {
@@ -104,39 +104,39 @@ async fn closing_succeeds_when_repeated_or_after_a_lost_response() {
     session.close().await.unwrap();
     session.close().await.unwrap();
     assert_eq!(session.lost().await, Loss::Closed);
-    assert_eq!(world.sessions(), 0);
+    assert_eq!(fake.sessions(), 0);
 }
 
 #[tokio::test]
 async fn two_acquisitions_of_one_session_exclude_each_other() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     let first = client.lock("l").session(&session).acquire().await.unwrap();
     let error = client.lock("l").session(&session).try_acquire().await.unwrap_err();
     assert!(matches!(error, Error::LockHeld { .. }), "{error:?}");
     let second = tokio::spawn(client.lock("l").session(&session).acquire());
-    until(&world, |world| world.queue(b"l").len() == 2).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 2).await;
     let token = first.token();
     first.release().await.unwrap();
     let second = second.await.unwrap().unwrap();
     assert!(second.token() > token && second.is_valid());
     drop(second);
-    until(&world, |world| world.queue(b"l").is_empty()).await;
+    until(&fake, |fake| fake.queue(b"l").is_empty()).await;
     assert!(session.is_valid());
 }
 
 #[tokio::test]
 async fn a_wait_moves_to_another_member_and_keeps_its_place() {
-    let (world, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let holder = client.lock("l").acquire().await.unwrap();
     let waiter = tokio::spawn(client.lock("l").acquire());
-    until(&world, |world| world.queue(b"l").len() == 2).await;
-    let place = world.queue(b"l")[1].token;
+    until(&fake, |fake| fake.queue(b"l").len() == 2).await;
+    let place = fake.queue(b"l")[1].token;
     let other = tokio::spawn(client.lock("l").acquire());
-    until(&world, |world| world.queue(b"l").len() == 3).await;
-    world.lead(2);
+    until(&fake, |fake| fake.queue(b"l").len() == 3).await;
+    fake.lead(2);
     nodes[0].kill();
     holder.release().await.unwrap();
     let waiter = waiter.await.unwrap().unwrap();
@@ -147,35 +147,35 @@ async fn a_wait_moves_to_another_member_and_keeps_its_place() {
 
 #[tokio::test]
 async fn a_wait_that_is_given_up_withdraws_its_claim() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     let holder = client.lock("l").acquire().await.unwrap();
     let waiter = tokio::spawn(client.lock("l").session(&session).acquire());
-    until(&world, |world| world.queue(b"l").len() == 2).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 2).await;
     waiter.abort();
-    until(&world, |world| world.queue(b"l").len() == 1).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 1).await;
     // If the wait has its own session, the client closes that session.
     let waiter = tokio::spawn(client.lock("l").acquire());
-    until(&world, |world| world.queue(b"l").len() == 2).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 2).await;
     waiter.abort();
-    until(&world, |world| world.queue(b"l").len() == 1 && world.sessions() == 2).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 1 && fake.sessions() == 2).await;
     assert!(holder.is_valid());
 }
 
 #[tokio::test]
 async fn a_bounded_wait_times_out_and_leaves_nothing_behind() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let _holder = client.lock("l").acquire().await.unwrap();
     let error = client.lock("l").wait(Duration::from_millis(50)).acquire().await.unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
-    until(&world, |world| world.queue(b"l").len() == 1).await;
+    until(&fake, |fake| fake.queue(b"l").len() == 1).await;
 }
 
 #[tokio::test]
 async fn a_lock_released_by_force_is_lost() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let guard = client.lock("l").acquire().await.unwrap();
     let token = guard.token();
@@ -188,12 +188,12 @@ async fn a_lock_released_by_force_is_lost() {
     assert_eq!(force.await.unwrap().unwrap().token, token);
     let error = guard.release().await.unwrap_err();
     assert!(matches!(error, Error::NotHeld { .. }), "{error:?}");
-    until(&world, |world| world.sessions() == 0).await;
+    until(&fake, |fake| fake.sessions() == 0).await;
 }
 
 #[tokio::test]
 async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
@@ -201,17 +201,17 @@ async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
         node.faults("release", [Fault::DoneBut(Status::unknown("broken"))]);
     }
     guard.release().await.unwrap();
-    assert!(world.queue(b"l").is_empty());
+    assert!(fake.queue(b"l").is_empty());
     // A claim that another client released is reported as an error.
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
-    world.release(&name("l"), |_| true);
+    fake.release(&name("l"), |_| true);
     let error = guard.release().await.unwrap_err();
     assert!(matches!(error, Error::NotHeld { .. } | Error::Unknown { .. }), "{error:?}");
 }
 
 #[tokio::test]
 async fn a_latch_campaigns_again_after_losing_leadership() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let latch = client.latch("e").value("one").start();
     let mut changes = latch.changes();
@@ -233,16 +233,16 @@ async fn a_latch_campaigns_again_after_losing_leadership() {
         }
     };
     assert!(again > token);
-    assert_eq!(world.queue(b"e")[0].value, "two");
+    assert_eq!(fake.queue(b"e")[0].value, "two");
     latch.close().await.unwrap();
     assert_eq!(changes.next().await, Some(LatchState::Closed { error: None }));
     assert_eq!(changes.next().await, None);
-    until(&world, |world| world.queue(b"e").is_empty() && world.sessions() == 0).await;
+    until(&fake, |fake| fake.queue(b"e").is_empty() && fake.sessions() == 0).await;
 }
 
 #[tokio::test]
 async fn a_refused_latch_ends_with_the_error() {
-    let (_world, nodes) = cluster();
+    let (_fake, nodes) = cluster();
     let client = client(&nodes).await;
     for node in &nodes {
         node.faults("campaign", [Fault::Refuse(status(Code::InvalidArgument, "INVALID_NAME"))]);
@@ -255,17 +255,17 @@ async fn a_refused_latch_ends_with_the_error() {
 
 #[tokio::test]
 async fn an_observer_survives_members_that_die() {
-    let (world, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let mut observer = client.election("e").observe();
     assert_eq!(observer.next().await.unwrap().unwrap().leader, None);
     for node in &mut nodes {
-        let session = world.open(1000);
+        let session = fake.open(1000);
         node.kill();
-        let claim = world.claim(&name("e"), session, &Bytes::new(), &Bytes::new()).unwrap();
+        let claim = fake.claim(&name("e"), session, &Bytes::new(), &Bytes::new()).unwrap();
         let view = observer.next().await.unwrap().unwrap();
         assert_eq!(view.leader.unwrap().token, claim.token);
-        world.close(session).unwrap();
+        fake.close(session).unwrap();
         assert_eq!(observer.next().await.unwrap().unwrap().leader, None);
         node.restart();
     }
@@ -273,10 +273,10 @@ async fn an_observer_survives_members_that_die() {
 
 #[tokio::test]
 async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let guard = client.lock("l").wait(Duration::from_secs(20)).acquire().await.unwrap();
-    assert_eq!(world.queue(b"l")[0].session_id, guard.session().id());
+    assert_eq!(fake.queue(b"l")[0].session_id, guard.session().id());
     let kept = format!("{:?}", guard.session().client());
     assert!(kept.contains("deadline: 30s"), "the wait's bound doesn't stick: {kept}");
 }
@@ -284,13 +284,13 @@ async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
 #[tokio::test]
 async fn a_first_claim_whose_answer_is_lost_does_not_block_the_lock() {
     for waits in [false, true] {
-        let (world, nodes) = cluster();
-        world.takes_first_claims.store(true, std::sync::atomic::Ordering::Relaxed);
+        let (fake, nodes) = cluster();
+        fake.takes_first_claims.store(true, std::sync::atomic::Ordering::Relaxed);
         let lock = client(&nodes).await.lock("l").wait(Duration::from_secs(60));
         nodes[0].faults("open", [Fault::DoneBut(Status::unknown("broken"))]);
         let guard = if waits { lock.clone().acquire().await } else { lock.clone().try_acquire().await }.unwrap();
-        assert_eq!(world.queue(b"l")[0].session_id, guard.session().id());
+        assert_eq!(fake.queue(b"l")[0].session_id, guard.session().id());
         assert!(matches!(lock.try_acquire().await, Err(Error::LockHeld { .. })));
-        until(&world, |world| world.sessions() == 1).await;
+        until(&fake, |fake| fake.sessions() == 1).await;
     }
 }

@@ -4,12 +4,12 @@ use ringfence_client_fake::{Front, client, cluster};
 
 #[tokio::test]
 async fn a_member_without_links_is_asked_over_grpc() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     for _ in 0..3 {
         client.kv().put("a", "1").await.unwrap();
     }
-    assert_eq!(world.get(b"a").unwrap().version, 3);
+    assert_eq!(fake.get(b"a").unwrap().version, 3);
     assert_eq!(nodes[0].calls("put"), 3);
 }
 

@@ -13,11 +13,11 @@ fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
 
 #[tokio::test]
 async fn the_client_refuses_requests_above_the_clusters_feature_level() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let client = client(&nodes).await;
     let kv = client.kv();
     kv.put("key", "value").await.unwrap();
-    let revision = world.revision();
+    let revision = fake.revision();
 
     is_refused(kv.put_with("key", "", PutOptions::new().keep_value()).await);
     is_refused(kv.delete_with(DeleteOptions::from_key("key")).await);
@@ -25,9 +25,9 @@ async fn the_client_refuses_requests_above_the_clusters_feature_level() {
     is_refused(kv.txn(Txn::new().when(Compare::absent("").each_with_prefix())).await);
     is_refused(kv.txn(Txn::new().then(Op::txn(Txn::new()))).await);
     is_refused(client.locks().set_permits("pool", Some(3)).await);
-    assert_eq!((world.revision(), nodes.iter().map(|node| node.calls("put")).sum()), (revision, 1));
+    assert_eq!((fake.revision(), nodes.iter().map(|node| node.calls("put")).sum()), (revision, 1));
 
-    world.raise_level(2);
+    fake.raise_level(2);
     kv.put_with("key", "", PutOptions::new().keep_session()).await.unwrap();
     let asked = || nodes.iter().map(|node| node.calls("members")).sum::<u64>();
     let before = asked();

@@ -4,8 +4,8 @@ use ringfence_client_fake::{client, cluster};
 
 #[tokio::test]
 async fn a_session_proclaims_through_older_members() {
-    let (world, nodes) = cluster();
+    let (fake, nodes) = cluster();
     let guard = client(&nodes).await.lock("boss").acquire().await.unwrap();
     guard.session().proclaim("boss", guard.token(), "ready").await.unwrap();
-    assert_eq!(world.queue(b"boss")[0].value, "ready");
+    assert_eq!(fake.queue(b"boss")[0].value, "ready");
 }
