@@ -270,7 +270,7 @@ impl<T> Updater<T> {
         loop {
             let Err(error) = self.follow().await;
             if self.shared.status.borrow().error.is_none() {
-                tracing::warn!(prefix = self.prefix, %error, "a view has no watch");
+                tracing::warn!(prefix = self.prefix, %error, "a view's watch failed; retrying");
             }
             self.shared.status.send_modify(|status| status.error = Some(error));
             sleep(HEARTBEAT).await;

@@ -62,7 +62,10 @@ impl BegunBackup {
         let request = v1::ClusterBackupRequest {};
         let begun = if stale { client.stale_backup(request).await } else { client.backup(request).await };
         let mut parts = begun?.into_inner();
-        let first = parts.next().await.unwrap_or_else(|| Err(Status::unavailable("it ended before it began")))?;
+        let first = parts
+            .next()
+            .await
+            .unwrap_or_else(|| Err(Status::unavailable("the backup stream ended without a response")))?;
         Ok(Self { first, parts, call, address: member.address().clone() })
     }
 }

@@ -166,7 +166,7 @@ impl Follower {
                 }
                 StreamEnd::Restart => self.position = Position::Start,
                 StreamEnd::Broken(trouble) => {
-                    tracing::debug!(%address, message = %trouble.message, "watch goes on elsewhere");
+                    tracing::debug!(%address, message = %trouble.message, "the watch resumes on another member");
                     self.dispatcher.failed(&address, &trouble);
                     self.distrust.note(&address, &trouble);
                     self.signals.cause.lock().note(&address, &trouble);
@@ -194,7 +194,7 @@ impl Follower {
         let (requests, mut answers) = match opened {
             Ok(Ok(stream)) => stream,
             Ok(Err(status)) => return stream_end(&status),
-            Err(_) => return StreamEnd::Broken(Trouble::unreached("no stream for a watch in time")),
+            Err(_) => return StreamEnd::Broken(Trouble::unreached("opening the watch timed out")),
         };
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
@@ -209,9 +209,9 @@ impl Follower {
                     Ok(answer) => answer,
                     Err(end) => return end,
                 },
-                () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("out of touch")),
+                () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("the member failed its health check")),
                 never = &mut asking => match never {},
-                () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("silence")),
+                () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("the watch received no message in time")),
             };
             silence_max = self.progress_interval() * 3 + Duration::from_secs(2);
             if let Err(end) = self.take(address, answer).await {

@@ -240,7 +240,7 @@ fn write_error(failure: Failure) -> Error {
     };
     match failure.repeated && is_transient {
         true => Error::Unknown {
-            message: format!("an earlier attempt may have been done; the last one says: {}", failure.error),
+            message: format!("an earlier attempt may have been done; the last attempt failed: {}", failure.error),
         },
         false => failure.error,
     }

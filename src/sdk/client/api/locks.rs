@@ -138,7 +138,7 @@ impl Locks {
     /// claims.
     pub async fn set_permits(&self, name: impl AsRef<[u8]>, permits: Option<u32>) -> Result<()> {
         if permits == Some(0) {
-            let message = "a semaphore has at least one permit; `None` lets claims say how many".to_owned();
+            let message = "a semaphore has at least one permit; pass `None` to use the number in its claims".to_owned();
             return Err(Error::InvalidArgument { message });
         }
         self.client.require_level(LEVEL_ETCD, v1::Consistency::Linearizable.into()).await?;
@@ -151,9 +151,9 @@ impl Locks {
 /// Converts a release's failure. If a retry finds no claim, the first attempt may have released it.
 fn release_error(failure: Failure) -> Error {
     match (failure.repeated, failure.error) {
-        (true, Error::NotHeld { message, .. }) => {
-            Error::Unknown { message: format!("an earlier attempt may have released it; the last one says: {message}") }
-        }
+        (true, Error::NotHeld { message, .. }) => Error::Unknown {
+            message: format!("an earlier attempt may have released it; the last attempt failed: {message}"),
+        },
         (_, error) => error,
     }
 }

@@ -67,7 +67,9 @@ impl Client {
             Ok(Err(_)) => return Err(Error::Closed),
             Err(_) => {
                 let cause = signals.cause.lock().get().map(|(_, cause)| format!(": {cause}")).unwrap_or_default();
-                return Err(Error::Unavailable { message: format!("watch: not in place within {deadline:?}{cause}") });
+                return Err(Error::Unavailable {
+                    message: format!("watch: not established within {deadline:?}{cause}"),
+                });
             }
         };
         Ok(Watcher { items, next, progress, signals })

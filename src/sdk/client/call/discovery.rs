@@ -183,5 +183,5 @@ impl Dispatcher {
 }
 
 fn foreign() -> Trouble {
-    Trouble::unreached("it belongs to another cluster than the one that this client uses")
+    Trouble::unreached("the member belongs to another cluster than this client's")
 }

@@ -29,7 +29,7 @@ pub enum Error {
     /// The connection broke or the deadline passed after a write was sent. The write may have been
     /// applied, may be applied later, or never. Read the state before you retry, or write through
     /// [`Session::kv`](crate::Session::kv), where a retry has one effect.
-    #[error("it is not known whether the write was done, look before repeating it: {message}")]
+    #[error("it is not known whether the write was done, check before repeating it: {message}")]
     Unknown {
         /// The last failure.
         message: String,
@@ -37,7 +37,7 @@ pub enum Error {
     /// The write was applied once, but its response was lost, and was too large for the cluster to
     /// keep for a retry. Read the result; don't repeat the write. Only writes through
     /// [`Session::kv`](crate::Session::kv) that ask for many previous values can fail this way.
-    #[error("the write was done, by revision {revision}, and its answer was too large to be kept: read what it left")]
+    #[error("the write was done, by revision {revision}, and its answer was too large to be kept: read the result")]
     AnswerLost {
         /// The state's revision after the write; 0 if unknown.
         revision: Revision,
@@ -48,7 +48,7 @@ pub enum Error {
     /// withdrawn.
     ///
     /// Nothing was changed permanently: try again, with more time.
-    #[error("out of time, try again or allow more: {message}")]
+    #[error("out of time, try again or allow more time: {message}")]
     Timeout {
         /// Describes the operation that timed out.
         message: String,

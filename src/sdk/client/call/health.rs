@@ -16,7 +16,7 @@ use crate::wire::Address;
 
 /// The interval between health checks of one member.
 const PERIOD: Duration = Duration::from_secs(4);
-/// The timeout of a health check. A member that takes longer counts as out of touch.
+/// The timeout of a health check. A member that takes longer fails the check.
 const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Dispatcher {
@@ -34,7 +34,7 @@ impl Dispatcher {
             let mut answers: FuturesUnordered<_> = others.map(ask).collect();
             while let Some(answer) = answers.next().await {
                 if let Some(other) = answer {
-                    tracing::debug!(%address, %other, "member is out of touch");
+                    tracing::debug!(%address, %other, "a member failed its health check");
                     self.prefer(&other);
                     return;
                 }

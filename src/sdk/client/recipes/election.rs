@@ -175,7 +175,7 @@ impl ObserverTask {
         let mut answers = match timeout(START_TIMEOUT, client.observe(request)).await {
             Ok(Ok(answers)) => answers.into_inner(),
             Ok(Err(status)) => return classify(&status, Subject::default()).not_done(),
-            Err(_) => return Verdict::NotDone(Trouble::member("no stream for an observer in time")),
+            Err(_) => return Verdict::NotDone(Trouble::member("opening the observer's stream timed out")),
         };
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
@@ -185,7 +185,7 @@ impl ObserverTask {
             let answer = tokio::select! {
                 biased;
                 answer = answers.next() => answer,
-                () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("out of touch")),
+                () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("the member failed its health check")),
             };
             let verdict = match answer {
                 Some(Ok(answer)) => match self.dispatcher.heard(address, answer.header).await {

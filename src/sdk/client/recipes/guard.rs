@@ -172,7 +172,9 @@ impl LockGuard {
 
     async fn release_with_session(&self) -> Result<()> {
         match self.session.close_counting().await? {
-            Some(deleted) if deleted < self.claims.len() as u64 => Err(self.not_held("it was gone before")),
+            Some(deleted) if deleted < self.claims.len() as u64 => {
+                Err(self.not_held("it was already gone before the release"))
+            }
             _ => Ok(()),
         }
     }

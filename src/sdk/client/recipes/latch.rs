@@ -311,7 +311,7 @@ async fn campaign_forever(shared: &Shared) -> Error {
                 return error;
             }
             Err(error) => {
-                tracing::debug!(%error, "the candidate stands again");
+                tracing::debug!(%error, "the candidate campaigns again");
                 sleep(backoff.pause()).await;
             }
         }

@@ -166,7 +166,7 @@ impl Lock {
             let (session, moves) = (claimant.session.clone(), request.client.dispatcher().moves());
             match claimant.granted().await {
                 Err(Error::SessionLost { .. }) if is_outage(&session, moves).await => {
-                    tracing::debug!("an outage has ended the session of a wait; the lock is claimed anew");
+                    tracing::debug!("an outage ended the waiter's session; claiming the lock again");
                 }
                 granted => return granted,
             }

@@ -143,7 +143,7 @@ impl Once {
                 return Ok(OnceTurn::Finished(run));
             }
             if mark.is_none() && self.called.after(self.keep).left(Moment::now()).is_zero() {
-                let message = "this call is older than the memory of runs; call again with the name of today's run";
+                let message = "this call is older than its `keep` time; call again with the name of today's run";
                 return Err(Error::Timeout { message: message.to_owned() });
             }
             let revision = mark.map_or(0, |mark| mark.mod_revision);

@@ -101,7 +101,7 @@ impl QueueWait<'_> {
                 Turn::AskAgain if open.len() >= OPEN_MAX => open.clear(),
                 Turn::AskAgain => {}
                 Turn::Overtaken => {
-                    tracing::debug!("granted to an older call; asked for once more");
+                    tracing::debug!("an older call got the grant; confirming it with a new call");
                     tried.clear();
                 }
             }
@@ -149,7 +149,7 @@ impl QueueWait<'_> {
                 () = at(deadline) => return Turn::OutOfTime,
                 Some(ended) = open.next() => ended,
                 () = &mut out_of_touch => {
-                    dispatcher.failed(address, &Trouble::member("out of touch"));
+                    dispatcher.failed(address, &Trouble::member("the member failed its health check"));
                     return Turn::AskAgain;
                 }
             };
@@ -163,7 +163,7 @@ impl QueueWait<'_> {
                     }
                 }
                 Err(Verdict::NotDone(trouble) | Verdict::Unknown(trouble)) => {
-                    tracing::debug!(address = %ended.address, message = %trouble.message, "wait goes on elsewhere");
+                    tracing::debug!(address = %ended.address, message = %trouble.message, "the wait moves to another member");
                     dispatcher.failed(&ended.address, &trouble);
                     cause.note(&ended.address, &trouble);
                     if ended.number == newest || open.is_empty() {

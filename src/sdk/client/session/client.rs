@@ -214,7 +214,7 @@ impl Client {
             return Ok(());
         }
         let message = format!(
-            "this needs feature level {needed}, which the cluster doesn't have yet: it comes by itself when all members run \
+            "this needs feature level {needed}, which the cluster doesn't have yet: the level rises when all members run \
              a version that knows it; nothing was done"
         );
         let metadata =

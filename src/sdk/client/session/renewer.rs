@@ -122,7 +122,7 @@ impl Renewer {
                     self.leases.values_mut().for_each(|entry| entry.due = Instant::now());
                 }
                 StreamEnd::Broken(trouble) => {
-                    tracing::debug!(%address, message = %trouble.message, "renewals go elsewhere");
+                    tracing::debug!(%address, message = %trouble.message, "renewals move to another member");
                     self.dispatcher.failed(&address, &trouble);
                     self.tried.push(address);
                 }
@@ -262,7 +262,7 @@ impl Renewer {
         match timeout(time, client.renew(ReceiverStream::new(requests))).await {
             Ok(Ok(answers)) => Ok(answers.into_inner()),
             Ok(Err(status)) => Err(trouble_of(&status)),
-            Err(_) => Err(Trouble::member("no stream for renewals in time")),
+            Err(_) => Err(Trouble::member("opening the renewal stream timed out")),
         }
     }
 

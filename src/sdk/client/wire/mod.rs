@@ -8,7 +8,7 @@
 //! same in simulation, over byte streams that the simulator delays, stalls and breaks.
 
 mod address;
-#[cfg_attr(madsim, allow(dead_code, reason = "nobody says a name in the simulated world"))]
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated clients send no credentials"))]
 mod credentials;
 #[cfg_attr(madsim, path = "simulated.rs")]
 mod dial;

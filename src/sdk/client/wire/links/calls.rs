@@ -71,7 +71,7 @@ impl Multiplexer {
             Err(Unanswered::Failed(status)) => Some(Err(status)),
             Ok(Answer::Status(status)) => Some(Err(from_message(status))),
             Ok(answer) => {
-                let another = || Status::internal("the member answered another call than was made");
+                let another = || Status::internal("the member's answer doesn't match the call");
                 Some(Q::from_link(answer).ok_or_else(another))
             }
         }

@@ -60,7 +60,7 @@ where
         }
         while self.ticks.poll_tick(context).is_ready() {
             if self.unanswered == 2 {
-                return Poll::Ready(Some(Err(Status::unavailable("the member says nothing"))));
+                return Poll::Ready(Some(Err(Status::unavailable("the member doesn't answer pings"))));
             }
             self.unanswered += 1;
             (self.ask)();

@@ -121,7 +121,7 @@ impl Driver<'_> {
             let _ = self.engine.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
             sleep(self.engine.settings.grace).await;
             let (saga, id) = (&self.keys.name, &self.id);
-            tracing::warn!(saga, id, "a call outlasted the grace and is dropped; the next worker repeats it");
+            tracing::warn!(saga, id, "a call exceeded the grace period and is dropped; the next worker repeats it");
         };
         tokio::select! {
             biased;

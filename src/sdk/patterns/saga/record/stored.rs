@@ -92,7 +92,7 @@ impl Record {
     pub fn decode(kv: &KeyValue) -> Result<Self, String> {
         let record: Self = serde_json::from_slice(&kv.value).map_err(|why| why.to_string())?;
         if record.at >= record.steps.len() || !matches!(record.state, RunState::Running | RunState::Undoing) {
-            return Err("it is at none of its steps".to_owned());
+            return Err("its state or step index is invalid".to_owned());
         }
         Ok(Self { size: kv.value.len(), ..record })
     }
