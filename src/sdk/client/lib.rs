@@ -15,30 +15,30 @@
 //! # }
 //! ```
 //!
-//! # What it promises
+//! # Guarantees
 //!
-//! - **Nothing is done twice.** A call is repeated only where that is safe: reads; writes that are
-//!   the same done twice, such as claims; writes that surely weren't done; and writes through
-//!   [`Session::kv`], which carry a number by which the cluster detects retries. A plain write
-//!   whose answer was lost is [`Error::Unknown`], never repeated.
-//! - **Leases end in the client first.** A session's lease is counted from the moment its
-//!   last acknowledged renewal was *sent*, less an allowance for clocks' drift.
-//!   [`LockGuard::is_valid`] and [`LeaderLatch::has_leadership`] end before the cluster could give
-//!   the lock or the leadership to somebody else, as long as clocks' rates differ by less than the
-//!   allowance. Beyond that the fencing token protects what the lock protects.
-//! - **A watch misses nothing and doubles nothing**, over broken connections and dead members: see
+//! - **Nothing is applied twice.** The client retries only where that is safe: reads; idempotent
+//!   writes, such as claims; writes that certainly weren't applied; and writes through
+//!   [`Session::kv`], whose sequence numbers let the cluster detect retries. A plain write whose
+//!   response was lost fails with [`Error::Unknown`].
+//! - **Leases end in the client first.** A session's lease counts from the moment its last
+//!   acknowledged renewal was *sent*, less an allowance for clock drift. [`LockGuard::is_valid`]
+//!   and [`LeaderLatch::has_leadership`] turn false before the cluster could grant the lock or the
+//!   leadership to another client, as long as clock rates differ by less than the allowance. Beyond
+//!   that, only a resource that checks the fencing token is safe.
+//! - **A watch neither loses nor repeats events**, even if connections break or members die: see
 //!   [`Watcher`].
-//! - **Dropping releases.** A guard, a session, a latch, or the future of a wait that is
-//!   dropped releases what it had in the background; each also has a call that says when that is
-//!   done.
-//! - **Every future is cancel safe** in that dropping it leaks nothing. A write that was sent may
-//!   still be done.
+//! - **Dropping releases.** A dropped guard, session, latch or waiting future releases its claims
+//!   in the background. Each also has a call that waits for the release.
+//! - **Every future is cancel safe**: dropping it leaks nothing. A write that was sent may still be
+//!   applied.
 //!
-//! # Words
+//! # Terms
 //!
-//! A *session* is this program's proof of being alive; keys and claims bound to it go when it ends.
-//! A *claim* is a place in the queue of a lock or of an election; the oldest owns it. Its *token*
-//! is greater than every token granted before. A *revision* counts the changes of all keys.
+//! A *session* is a lease that this program renews; its keys and claims are deleted when it ends. A
+//! *claim* is a place in the queue of a lock or an election, and the oldest claim is the owner. A
+//! claim's fencing *token* is greater than every token granted before. A *revision* counts the
+//! changes of all keys.
 //!
 //! # The modules
 //!

@@ -273,7 +273,7 @@ impl Registration {
     /// Waits until the cluster has the health that was set last, also through outages. Cancel safe.
     ///
     /// # Errors
-    /// An invalid name or address, or a refusal such as a missing right. After a refusal the
+    /// An invalid name or address, or a refusal such as a missing permission. After a refusal the
     /// registration keeps trying.
     pub async fn published(&self) -> Result<()> {
         let mut published = self.published.clone();

@@ -137,7 +137,7 @@ impl<T> View<T> {
         self.shared.status.borrow().revision.is_some()
     }
 
-    /// Why the view has no watch now, such as a right that was revoked. The view keeps trying.
+    /// Why the view has no watch now, such as a permission that was revoked. The view keeps trying.
     pub fn error(&self) -> Option<Error> {
         self.shared.status.borrow().error.clone()
     }

@@ -95,7 +95,7 @@ impl TestServer {
     }
 
     /// Kills the server and restarts it at once. Clients see a failover: connections break, and
-    /// locks, waits and watches go on.
+    /// locks, waits and watches continue.
     ///
     /// # Panics
     /// As [`TestServer::outage`].

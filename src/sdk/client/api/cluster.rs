@@ -39,7 +39,7 @@ impl Cluster {
     /// The members of the cluster.
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn members(&self) -> Result<Members> {
         self.client.ask_members(self.client.consistency().0).await.map(members)
     }

@@ -33,7 +33,7 @@ impl Locks {
     /// 1000), and their total numbers.
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn describe(&self, name: impl AsRef<[u8]>, limit: u32) -> Result<LockDescription> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::LockDescribeRequest { name: copy(name), limit, consistency, min_revision };
@@ -52,7 +52,7 @@ impl Locks {
     /// [`Claim::session_owner`] names an owner's program, process and host.
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn owners(&self, name: impl AsRef<[u8]>) -> Result<Vec<Claim>> {
         Ok(self.describe(name, 0).await?.owners)
     }
@@ -61,7 +61,7 @@ impl Locks {
     /// in order, at most `limit` (1 to 1000; 0 means 1000).
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn list(
         &self,
         prefix: impl AsRef<[u8]>,
@@ -85,7 +85,7 @@ impl Locks {
     /// For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn validate(&self, name: impl AsRef<[u8]>, token: Token) -> Result<Validation> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::LockValidateRequest { name: copy(name), token, consistency, min_revision };

@@ -44,7 +44,7 @@ impl Sessions {
     /// 1000; 0 means 1000).
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn list(&self, after: SessionId, limit: u32) -> Result<Page<SessionInfo>> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::SessionListRequest { after, limit, consistency, min_revision };

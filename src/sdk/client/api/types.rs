@@ -287,7 +287,7 @@ pub enum EventKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WatchItem {
-    /// A part of the present state.
+    /// A part of the current state.
     Snapshot {
         /// Whether this is the first part. If so, discard all earlier items: a snapshot starts over
         /// if the connection breaks during it.

@@ -77,8 +77,8 @@ impl Client {
 }
 
 impl Watcher {
-    /// Returns the next item, or `None` after an error or [`Watcher::close`]. Waits out outages.
-    /// Cancel safe: nothing is lost when the future is dropped.
+    /// Returns the next item, or `None` after an error or [`Watcher::close`]. Keeps retrying during
+    /// outages. Cancel safe: nothing is lost when the future is dropped.
     ///
     /// # Errors
     /// [`Error::Compacted`] if history from the resume point was compacted, or [`Error::TooSlow`]

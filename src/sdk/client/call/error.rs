@@ -75,14 +75,14 @@ pub enum Error {
         /// The cluster's message.
         message: String,
     },
-    /// The revision was compacted away: start from the present state, or from `compacted` + 1.
+    /// The revision was compacted away: start from the current state, or from `compacted` + 1.
     #[error("history up to revision {compacted} was compacted away, start from the present state")]
     Compacted {
         /// History is compacted up to this revision.
         compacted: Revision,
     },
     /// The watcher was read too slowly, and the history that it still needed was compacted. The
-    /// events from `next` to `compacted` can't be delivered. Start from the present state.
+    /// events from `next` to `compacted` can't be delivered. Start from the current state.
     #[error(
         "the watch was too slow: it needed revision {next}, and history up to {compacted} was compacted away, \
              start from the present state"

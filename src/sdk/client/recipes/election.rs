@@ -47,7 +47,7 @@ impl Election {
     /// Returns the current leader.
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn leader(&self) -> Result<LeaderView> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::ElectionLeaderRequest { name: self.name.clone(), consistency, min_revision };
@@ -101,10 +101,10 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// The next view. Cancel safe. `None` only after an error.
+    /// Waits for the next view of the election. Returns `None` only after an error. Cancel safe.
     ///
     /// # Errors
-    /// A refusal, which ends the stream. The observer waits out outages.
+    /// A refusal, which ends the stream. During an outage the observer keeps retrying.
     pub async fn next(&mut self) -> Option<Result<LeaderView>> {
         self.views.recv().await
     }

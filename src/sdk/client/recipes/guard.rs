@@ -117,7 +117,7 @@ impl LockGuard {
     /// without a priority counts as 0.
     ///
     /// Choose `after` above the candidates' TTL, so that a crashing candidate causes no hand-overs.
-    /// The call goes on through outages, each of which starts that time again. Cancel safe.
+    /// The call survives outages, but each one restarts the time `after`. Cancel safe.
     ///
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock is lost. [`Error::InvalidArgument`]

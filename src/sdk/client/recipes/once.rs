@@ -112,10 +112,10 @@ impl Once {
         [&self.name, MARK_SUFFIX].concat().into()
     }
 
-    /// The run, if it has succeeded.
+    /// Returns the run's result if it has succeeded.
     ///
     /// # Errors
-    /// As any read.
+    /// The errors of any read.
     pub async fn finished(&self) -> Result<Option<FinishedRun>> {
         Ok(self.client.kv().get(self.mark()).await?.as_ref().and_then(finished))
     }

@@ -1,9 +1,9 @@
 //! Calls that wait in the queue of a lock or an election.
 //!
 //! The call stays open for the whole wait. If the member fails, the client repeats the call on
-//! another member with the same session and suffix, which finds the claim and keeps its place. A
-//! call to a member that is only out of touch stays open beside the new call, because cancelling it
-//! would make that member withdraw the claim.
+//! another member with the same session and suffix, which finds the claim and keeps its place. If
+//! the member has only failed a health check, the old call stays open beside the new one, because
+//! cancelling it would make that member withdraw the claim.
 //!
 //! **Only the newest call's answer counts.** Each call has a number, and the cluster stores the
 //! highest number that it has seen for the claim. A cancelled call withdraws the claim only if it

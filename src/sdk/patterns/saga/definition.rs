@@ -226,7 +226,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
     /// # Errors
     /// As [`Saga::check`]; [`Error::Conflict`](crate::Error::Conflict) if the version was used with
     /// the other format; [`Error::Client`](crate::Error::Client) if the cluster is unreachable or
-    /// refuses the worker. The worker waits out later outages.
+    /// refuses the worker. Once started, the worker keeps retrying during outages.
     pub async fn work(&self, client: &Client, context: Arc<C>) -> Result<Worker> {
         self.check()?;
         Worker::start(client, self.settings.clone(), Box::new(Bound { context, calls: self.calls.clone() })).await

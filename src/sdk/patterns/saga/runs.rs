@@ -159,7 +159,7 @@ impl Runs {
         Ok(stored.iter().filter_map(|kv| id_in(kv, &all)).map(str::to_owned).collect())
     }
 
-    /// Tries the present step or undo again at once. A wait for a time or a signal continues.
+    /// Tries the current step or undo again at once. A wait for a time or a signal continues.
     ///
     /// # Errors
     /// [`Error::NotFound`]; [`Error::Conflict`] if the run has ended or not begun;
@@ -176,7 +176,7 @@ impl Runs {
         self.ask(id, Action::Skip).await
     }
 
-    /// Undoes the run, beginning with its present step. A run that no worker has taken yet ends
+    /// Undoes the run, beginning with its current step. A run that no worker has taken yet ends
     /// without running any step.
     ///
     /// # Errors

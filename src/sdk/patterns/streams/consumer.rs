@@ -74,7 +74,7 @@ impl Consumer {
         status.trouble.clone().filter(|_| !status.is_registered).map_or(Ok(()), Err)
     }
 
-    /// Why the consumer can't advance now, such as an outage, a full state or a missing right.
+    /// Why the consumer can't advance now, such as an outage, a full state or a missing permission.
     pub fn trouble(&self) -> Option<Error> {
         self.status.borrow().trouble.clone()
     }

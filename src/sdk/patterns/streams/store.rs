@@ -127,7 +127,7 @@ impl Streams {
         if events.is_empty() { self.page(stream, from, VERSION_END).await } else { Ok(events) }
     }
 
-    /// Computes the present state from all events of a stream.
+    /// Computes the current state from all events of a stream.
     ///
     /// # Errors
     /// [`Error::NotFound`] if retention has deleted some of them: use [`Streams::fold_from`].
@@ -150,7 +150,7 @@ impl Streams {
         self.fold_between(stream, state, apply, 0, version).await
     }
 
-    /// Computes the present state from the `state` at `version` and the events after it.
+    /// Computes the current state from the `state` at `version` and the events after it.
     ///
     /// # Errors
     /// As [`Streams::fold_to`].

@@ -157,8 +157,8 @@ impl Upstream {
     /// Waits for the cluster's first answers. Calls do that by themselves; use this to fail early.
     ///
     /// # Errors
-    /// Invalid settings, a refusal such as a missing right, or a cluster that has never answered.
-    /// The upstream keeps trying unless the settings are invalid.
+    /// Invalid settings, a refusal such as a missing permission, or a cluster that has never
+    /// answered. The upstream keeps trying unless the settings are invalid.
     pub async fn ready(&self) -> Result<()> {
         self.shared.started().await?;
         self.shared.state.lock().refusal.clone().map_or(Ok(()), Err)

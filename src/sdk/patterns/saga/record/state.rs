@@ -9,9 +9,9 @@ pub enum RunState {
     /// No worker has taken it yet.
     #[default]
     Waiting,
-    /// Its steps are being done.
+    /// The run's steps are being done.
     Running,
-    /// Its steps are being undone.
+    /// The run's steps are being undone.
     Undoing,
     /// All steps are done.
     Done,

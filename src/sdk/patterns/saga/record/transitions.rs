@@ -28,7 +28,7 @@ impl Record {
         self.wait.filter(|_| !self.is_parked())
     }
 
-    /// Adds an event of the present step to the history.
+    /// Adds an event of the current step to the history.
     pub fn note(&mut self, event: &str, why: Option<&str>) {
         let entry = HistoryEntry {
             ms: now_ms(),
