@@ -64,8 +64,6 @@ mod call;
 #[cfg(not(madsim))]
 pub mod environment;
 pub mod fence;
-#[cfg(madsim)]
-mod mistakes;
 mod recipes;
 mod session;
 mod wire;

@@ -173,7 +173,7 @@ impl Follower {
                     self.tried.push(address);
                     #[cfg(madsim)]
                     if let (Position::From(next), None) = (&mut self.position, &self.ready) {
-                        crate::mistakes::resume_watch(next);
+                        super::mistakes::resume_watch(next);
                     }
                 }
             }
@@ -188,7 +188,7 @@ impl Follower {
         // Discard incomplete parts: the new stream resends the revision from its first part.
         let parts = Parts::default();
         #[cfg(madsim)]
-        let parts = crate::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
+        let parts = super::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
         self.parts = parts;
         let opened = timeout(START_TIMEOUT, self.dispatcher.member(address).watch(self.create())).await;
         let (requests, mut answers) = match opened {
@@ -209,9 +209,9 @@ impl Follower {
                     Ok(answer) => answer,
                     Err(end) => return end,
                 },
-                () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("the member failed its health check")),
+                () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("its health check failed")),
                 never = &mut asking => match never {},
-                () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("the watch received no message in time")),
+                () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("the watch went silent")),
             };
             silence_max = self.progress_interval() * 3 + Duration::from_secs(2);
             if let Err(end) = self.take(address, answer).await {

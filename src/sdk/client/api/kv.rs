@@ -99,10 +99,12 @@ impl Kv {
         let request = v1::PutRequest { request_id: number.as_ref().map(|number| number.id), ..request };
         let plan = self.plan("put", bound);
         #[cfg(madsim)]
-        let sequential = request.sequential;
+        let forgets_attempts = !request.sequential && ringfence_probes::plant!(LastRefusalCounts);
         let answer = self.client.call(plan, request).await;
         #[cfg(madsim)]
-        let answer = answer.map_err(|failure| crate::mistakes::failure_of_put(failure, sequential));
+        if forgets_attempts && let Err(Failure { error: error @ Error::Refused { .. }, .. }) = answer {
+            return Err(error);
+        }
         Ok(put_result(answer.map_err(write_error)?.body))
     }
 

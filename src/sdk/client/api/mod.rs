@@ -16,6 +16,8 @@ mod keys;
 mod kv;
 mod level;
 mod locks;
+#[cfg(madsim)]
+mod mistakes;
 mod nodes;
 mod options;
 mod sessions;

@@ -185,7 +185,7 @@ impl ObserverTask {
             let answer = tokio::select! {
                 biased;
                 answer = answers.next() => answer,
-                () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("the member failed its health check")),
+                () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("its health check failed")),
             };
             let verdict = match answer {
                 Some(Ok(answer)) => match self.dispatcher.heard(address, answer.header).await {

@@ -138,7 +138,7 @@ impl Once {
         let mut mark_session = None;
         let mut seen = None;
         loop {
-            let mark = found(retry_until_answered(session, &Txn::new().then(Op::get(self.mark()))).await?);
+            let mark = found(commit(session, &Txn::new().then(Op::get(self.mark()))).await?);
             if let Some(run) = mark.as_ref().and_then(finished) {
                 return Ok(OnceTurn::Finished(run));
             }
@@ -163,7 +163,7 @@ impl Once {
                 mark_session: mark_session.clone(),
             };
             let txn = run.set_mark(RUNNING).when(Compare::mod_revision(self.mark()).equals(revision));
-            if retry_until_answered(session, &txn).await?.succeeded {
+            if commit(session, &txn).await?.succeeded {
                 return Ok(OnceTurn::Ours(run));
             }
         }
@@ -210,16 +210,16 @@ impl OnceRun {
     /// answered: if the success wasn't recorded, the next caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
         #[cfg(madsim)]
-        ringfence_probes::plant!(OnceMarkNotKept => return retry_until_answered(&self.session, &self.set_mark(DONE)).await.map(drop));
+        ringfence_probes::plant!(OnceMarkNotKept => return commit(&self.session, &self.set_mark(DONE)).await.map(drop));
         // From here on, keep the mark's session open even if this future is dropped, because the
         // mark may already record the success.
         self.mark_session.leave();
-        let mut answer = retry_until_answered(&self.session, &self.set_mark(DONE)).await;
+        let mut answer = commit(&self.session, &self.set_mark(DONE)).await;
         if matches!(answer, Err(Error::SessionLost { .. })) && self.session.is_valid() {
             // Another client closed the mark's session, which deleted the mark.
             self.mark_session = self.once.open_mark_session(&self.session).await?;
             self.mark_session.leave();
-            answer = retry_until_answered(&self.session, &self.set_mark(DONE)).await;
+            answer = commit(&self.session, &self.set_mark(DONE)).await;
         }
         if answer?.succeeded { Ok(()) } else { Err(not_held(self.token)) }
     }
@@ -261,7 +261,7 @@ fn found(answer: TxnResult) -> Option<KeyValue> {
 }
 
 /// Retries an idempotent transaction until it is answered or the session ends.
-async fn retry_until_answered(session: &Session, txn: &Txn) -> Result<TxnResult> {
+async fn commit(session: &Session, txn: &Txn) -> Result<TxnResult> {
     let mut backoff = Backoff::new(&session.client().dispatcher().retry);
     let kv = session.kv();
     loop {

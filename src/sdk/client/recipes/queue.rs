@@ -149,7 +149,7 @@ impl QueueWait<'_> {
                 () = at(deadline) => return Turn::OutOfTime,
                 Some(ended) = open.next() => ended,
                 () = &mut out_of_touch => {
-                    dispatcher.failed(address, &Trouble::member("the member failed its health check"));
+                    dispatcher.failed(address, &Trouble::member("its health check failed"));
                     return Turn::AskAgain;
                 }
             };
@@ -163,7 +163,7 @@ impl QueueWait<'_> {
                     }
                 }
                 Err(Verdict::NotDone(trouble) | Verdict::Unknown(trouble)) => {
-                    tracing::debug!(address = %ended.address, message = %trouble.message, "the wait moves to another member");
+                    tracing::debug!(address = %ended.address, message = %trouble.message, "the wait changes members");
                     dispatcher.failed(&ended.address, &trouble);
                     cause.note(&ended.address, &trouble);
                     if ended.number == newest || open.is_empty() {

@@ -214,8 +214,8 @@ impl Client {
             return Ok(());
         }
         let message = format!(
-            "this needs feature level {needed}, which the cluster doesn't have yet: the level rises when all members run \
-             a version that knows it; nothing was done"
+            "this needs feature level {needed}, which the cluster doesn't have yet: the level rises when all \
+             members run a version that knows it; nothing was done"
         );
         let metadata =
             BTreeMap::from([("limit".to_owned(), level.to_string()), ("actual".to_owned(), needed.to_string())]);

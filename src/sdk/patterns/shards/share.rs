@@ -91,7 +91,7 @@ impl Share {
             () = lapsed => {}
             _ = self.session.lost() => {}
             () = self.restarting(work) => {}
-            () = overdue => tracing::warn!(share = self.lock(), ?grace, "work did not stop within its grace period and is dropped"),
+            () = overdue => tracing::warn!(share = self.lock(), ?grace, "work did not stop in time and is dropped"),
         }
     }
 

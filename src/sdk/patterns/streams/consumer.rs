@@ -143,7 +143,7 @@ impl Runner {
     fn report(&self, trouble: Option<Error>) {
         self.status.send_modify(|status| {
             if let (None, Some(error)) = (&status.trouble, &trouble) {
-                tracing::warn!(store = self.streams.keys().name, consumer = self.name, %error, "a consumer can't advance");
+                tracing::warn!(store = self.streams.keys().name, consumer = self.name, %error, "a consumer stalls");
             }
             status.trouble = trouble;
         });

@@ -207,7 +207,7 @@ impl CallStream {
         let mut queue = self.queue.lock();
         for (id, answer) in answers {
             #[cfg(madsim)]
-            let id = crate::mistakes::answered_call(id, queue.waiting.keys());
+            let id = super::mistakes::answered_call(id, queue.waiting.keys());
             // A cancelled call has no waiter.
             if let (Some(reply), Some(answer)) = (queue.waiting.remove(&id), answer) {
                 let _ = reply.send(Ok(answer));

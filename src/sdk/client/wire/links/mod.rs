@@ -2,6 +2,8 @@
 //! All other traffic uses gRPC.
 
 mod calls;
+#[cfg(madsim)]
+mod mistakes;
 mod opener;
 mod watchdog;
 

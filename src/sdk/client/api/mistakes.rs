@@ -1,0 +1,20 @@
+//! The planted mistakes of watches. Only the simulation compiles this file, and each function
+//! changes nothing unless its mistake is enabled.
+
+use ringfence_probes::{hit, marks, plant};
+
+/// Resumes a broken watch one revision too early or too late.
+pub(super) fn resume_watch(next: &mut u64) {
+    hit(marks::WATCH_RESUMED);
+    plant!(WatchResumesEarly if *next > 1 => *next -= 1);
+    plant!(WatchResumesLate => *next += 1);
+}
+
+/// Keeps the parts of a revision that a broken stream delivered, although the next stream sends
+/// them again. `events` is the number of events in these parts.
+pub(super) fn kept_parts<P: Default>(events: usize, parts: &mut P) -> Option<P> {
+    if events > 0 {
+        hit(marks::BROKE_BETWEEN_PARTS);
+    }
+    plant!(PartsKeptAfterBreak).then(|| std::mem::take(parts))
+}
