@@ -3,22 +3,19 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use super::{
     Fault, Happening, Kept, Ms, Schedule, Timed, When, Whom,
-    damage::{Damage, Damages},
+    damage::Damage,
     draw::Chance,
+    injection::Injection,
     links::{Link, around, between, cut_by},
     target::{Record, Target},
 };
-use crate::{
-    history::{Machine, Server},
-    testbed::JoinHandle,
-    workload::Stop,
-};
+use crate::history::{Machine, Server};
 
 /// The time by which a leader's links return before those between its followers.
 const LEADERS_HEAD_START: Ms = Ms(1000);
@@ -107,34 +104,7 @@ impl<T: Target> Drop for Injector<T> {
     }
 }
 
-/// The context that all faults share. Clones share the same state.
-pub struct Injection<T> {
-    pub target: Arc<T>,
-    shared: Arc<Shared>,
-}
-
-#[derive(Default)]
-struct Shared {
-    over: Stop,
-    damages: Damages,
-    tasks: Mutex<Vec<JoinHandle<()>>>,
-}
-
-impl<T> Clone for Injection<T> {
-    fn clone(&self) -> Self {
-        Self { target: self.target.clone(), shared: self.shared.clone() }
-    }
-}
-
 impl<T: Target> Injection<T> {
-    fn tasks(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.shared.tasks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn keep(&self, task: JoinHandle<()>) {
-        self.tasks().push(task);
-    }
-
     fn spawn(&self, timed: Timed, after: Ms, there: Option<Server>) {
         let injection = self.clone();
         self.keep(tokio::spawn(async move {
@@ -156,17 +126,6 @@ impl<T: Target> Injection<T> {
                 self.spawn(timed, delay, Some(server));
             }
         }
-    }
-
-    /// Sleeps, at most until the faults are over.
-    pub async fn sleep(&self, ms: Ms) {
-        self.shared.over.sleep(Duration::from_millis(ms.0)).await;
-    }
-
-    /// Returns true once faults must neither strike nor repair their damage.
-    #[must_use]
-    pub fn over(&self) -> bool {
-        self.shared.over.stopped()
     }
 
     fn machines(&self) -> Vec<Machine> {

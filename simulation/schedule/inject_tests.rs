@@ -1,5 +1,7 @@
 //! Tests of the injector against a fake target.
 
+use std::sync::Mutex;
+
 use super::*;
 use crate::history::{ClientId, Recorder, Time};
 

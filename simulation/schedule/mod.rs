@@ -10,6 +10,7 @@
 //! - [`shrink`]: finds the smallest list that still fails.
 //! - [`inject`]: injects the faults at their times into any [`target`]. [`damage`] tracks
 //!   overlapping faults, and [`links`] computes the links to cut.
+//! - `injection`: the context that running faults share.
 //! - `simulated`: the target in the simulated world, with an `operator` that changes members.
 //!
 //! Each fault includes its duration and ends by itself, so removing any line leaves a valid list.
@@ -19,6 +20,7 @@ pub mod draw;
 pub mod faults;
 pub mod fields;
 pub mod inject;
+mod injection;
 pub mod links;
 mod mishaps;
 mod moments;
@@ -36,7 +38,8 @@ mod tests;
 
 pub use faults::{Family, Fault};
 pub use fields::{Kept, Ms, Of, Whom};
-pub use inject::{Injection, Injector};
+pub use inject::Injector;
+pub use injection::Injection;
 pub use links::Link;
 pub use profiles::{Pattern, Profile};
 pub use ringfence_probes::hooks::Happening;

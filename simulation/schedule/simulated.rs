@@ -9,7 +9,7 @@ use tracing::info;
 
 use super::{
     Family, Fault, Happening, Kept, Ms, Of, Timed,
-    inject::Injection,
+    injection::Injection,
     links::Link,
     operator::Operator,
     target::{Record, Target},

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, future::Future, time::Duration};
 
 use tokio::sync::mpsc;
 
-use super::{Fault, Happening, Kept, Timed, inject::Injection, links::Link};
+use super::{Fault, Happening, Kept, Timed, injection::Injection, links::Link};
 use crate::history::{ClientId, Machine, Recorder, Server, Time};
 
 /// A cluster with its clients, and ways to break it. The call that does some damage also repairs

@@ -5,7 +5,10 @@ use std::{rc::Rc, sync::Weak, time::Duration};
 use madsim::task::NodeId;
 use ringfence_probes::hooks::{self, Fate, Happening, Message, Transit};
 
-use super::{Machine, Shared, World, here};
+use super::{
+    Machine, World, here,
+    state::{Shared, machine},
+};
 use crate::{history, techniques::Technique};
 
 /// Room for one or two events.
@@ -44,7 +47,7 @@ impl hooks::World for WorldHooks {
 
     fn transit(&self, from: NodeId, to: NodeId) -> Transit {
         let Some(world) = self.world() else { return Transit::default() };
-        let Some(link) = super::machine(from).zip(super::machine(to)) else { return Transit::default() };
+        let Some(link) = machine(from).zip(machine(to)) else { return Transit::default() };
         world.inner().transit(link)
     }
 

@@ -7,62 +7,29 @@ use madsim::task::NodeId;
 use ringfence_consensus::{Consensus as _, Member, Membership as _};
 use ringfence_core::levels::LEVEL_TREE;
 use ringfence_probes::{hit, hooks::Happening, marks};
-use ringfence_raft::{DataPlace, MemoryDisk, Node};
+use ringfence_raft::{DataPlace, MemoryDisk};
 use ringfence_replica::Replica;
 use ringfence_server::{config::Settings, server::Server};
-use ringfence_service::Service;
 use tokio::sync::oneshot;
 use tracing::info;
 
 use super::{
-    CLIENT_PORT, Machine, PEER_PORT, Setup, World, address, ip,
-    mishaps::{RESTORED, Unrecorded},
-    observer::Follower,
-    redis_address, zookeeper_address,
+    Machine, Setup, World,
+    addresses::{CLIENT_PORT, PEER_PORT, address, ip, member, redis_address, zookeeper_address},
+    observer::{Follower, Unrecorded},
+    setup::RESTORED,
+    state::Machinery,
 };
 use crate::{
     history::{self, Condition},
     schedule::Kept,
 };
 
-/// A server's machine.
-pub(super) struct Machinery {
-    pub(super) disk: MemoryDisk,
-    life: u32,
-    up: bool,
-    paused: bool,
-    /// The machine has no power, so its peers don't learn that their connections have ended.
-    pub(super) off: bool,
-    join: bool,
-    /// Asks the running server to stop gracefully.
-    stop: Option<oneshot::Sender<oneshot::Sender<()>>>,
-    /// The error with which its last life ended, if any.
-    failure: Option<String>,
-    /// Its disk failed or was full in this life.
-    excused: bool,
-    /// A record of its log is corrupt.
-    rotten: bool,
-    /// A part of its files is deleted, and no life has started from the rest.
-    pub(super) damaged: bool,
-    /// It applies its next entry wrongly.
-    pub(super) misapplies: bool,
-    /// The configuration of its next life.
-    pub(super) setup: Setup,
-    /// The newest feature level that its next life understands.
-    level: u32,
-    /// Its service, once it serves.
-    pub(super) service: Option<Service>,
-    /// Its Raft node, once it serves.
-    pub(super) node: Option<Node>,
-    /// Its replica, once it serves.
-    pub(super) replica: Option<Arc<Replica>>,
-}
-
 impl World {
     pub(super) fn add_server(&self, id: u64, join: bool) {
         let disk = MemoryDisk::new();
         disk.set_sync_time(self.plan().sync_time);
-        self.machine(Machine::Server(id), format!("server {id}"), ip(id));
+        self.add_machine(Machine::Server(id), format!("server {id}"), ip(id));
         // New machines get the newest version.
         let level = self.newest_level();
         let server = Machinery {
@@ -479,14 +446,5 @@ impl World {
             disk.crash_keeping(usize::MAX);
         }
         self.ended(id, failure);
-    }
-}
-
-pub(super) fn member(id: u64) -> Member {
-    Member {
-        id,
-        client_address: address(id, CLIENT_PORT).to_string(),
-        peer_address: address(id, PEER_PORT).to_string(),
-        voter: true,
     }
 }

@@ -8,10 +8,6 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Setup, World};
 use crate::history::{self, Log};
 
-/// A cache of the records' terms. Most records recur in the next sample and on the next disk.
-#[derive(Default)]
-pub(super) struct Terms(BTreeMap<(u64, u64), u64>);
-
 impl World {
     /// Records the durable contents of every disk.
     pub fn record_logs(&self) {
@@ -30,11 +26,11 @@ impl World {
         let mut inner = self.inner();
         for (index, record) in records {
             let hash = xxh3_64(&record);
-            let known = inner.terms.0.get(&(index, hash)).copied();
+            let known = inner.terms.get(&(index, hash)).copied();
             // A disk with a corrupt record is skipped.
             let read = || read_log::leadership(index, &record).map(|(raft, node)| history::term(raft, node));
             let Some(term) = known.or_else(read) else { return };
-            inner.terms.0.insert((index, hash), term);
+            inner.terms.insert((index, hash), term);
             entries.insert(index, (term, hash));
         }
         drop(inner);

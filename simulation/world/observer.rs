@@ -1,26 +1,21 @@
 //! Records the entries that replicas apply.
 
-use std::{collections::BTreeMap, sync::Weak};
+use std::sync::Weak;
 
 use ringfence_core::{
     Grant, KeyVersion, Outcome, Refusal, Reply, SessionId, State,
     levels::LEVEL_ETCD,
-    query::{Memory, Session, Stats, StatsAnswer},
+    query::{Session, Stats, StatsAnswer},
 };
 use ringfence_probes::{
     effects::{self, Effects},
     hooks::Happening,
+    voters,
 };
 use ringfence_replica::{Observer, Replica};
 
 use super::{World, difference};
 use crate::history::{Applied, Entry, Mode, Version};
-
-/// Number of entries for which the first replica's state is kept. A replica that is further behind
-/// gets a snapshot, or is compared by hashes alone.
-const STATES_MAX: usize = 1000;
-/// Once states differ, all later ones do.
-const DIFFERENCES_MAX: u32 = 3;
 
 /// A session with less time than this is about to expire.
 const NEAR_END_MS: u64 = 300;
@@ -64,42 +59,10 @@ impl Follower {
     }
 }
 
-/// The states that replicas had first after the latest entries. They share most of their structure.
-#[derive(Default)]
-pub(super) struct States {
-    by_index: BTreeMap<u64, (u64, State)>,
-    differences: u32,
-}
-
-impl States {
-    /// The memory that the newest state takes.
-    pub(super) fn newest_bytes(&self) -> u64 {
-        let memory = self.by_index.values().next_back().and_then(|(_, state)| state.read(&Memory).ok());
-        memory.unwrap_or_default().total()
-    }
-
-    /// Returns the server that first reached this entry, and its state at that point. Returns
-    /// `None` if this server is the first, or if enough differences are recorded: the first few
-    /// explain the rest.
-    fn first(&mut self, index: u64, server: u64, state: &State) -> Option<(u64, State)> {
-        if self.differences >= DIFFERENCES_MAX {
-            return None;
-        }
-        if let Some(first) = self.by_index.get(&index) {
-            return Some(first.clone());
-        }
-        self.by_index.insert(index, (server, state.clone()));
-        if self.by_index.len() > STATES_MAX {
-            self.by_index.pop_first();
-        }
-        None
-    }
-}
-
 impl Observer for Follower {
     fn applied(&self, index: u64, outcome: &Outcome) {
         let effects = effects::take();
-        let voters = ringfence_probes::voters::take();
+        let voters = voters::take();
         if index == 0 && !outcome.replies.is_empty() {
             // A planted mistake reports an entry before it is applied.
             return;
@@ -131,6 +94,17 @@ impl Observer for Follower {
     fn installed(&self, index: u64, state: &State) {
         self.reached(index, state, None);
     }
+}
+
+/// Observes a replica of another cluster, and keeps its effects out of the history.
+pub(super) struct Unrecorded;
+
+impl Observer for Unrecorded {
+    fn applied(&self, _: u64, _: &Outcome) {
+        drop((effects::take(), voters::take()));
+    }
+
+    fn installed(&self, _: u64, _: &State) {}
 }
 
 /// Builds a history entry from an outcome and the effects that the outcome doesn't report.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ringfence_client::{Client, MemberStatus};
 
-use super::{CLIENT_PORT, address};
+use super::addresses::{CLIENT_PORT, address};
 
 /// The interval between two polls.
 const POLL: Duration = Duration::from_millis(50);

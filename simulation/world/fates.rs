@@ -1,0 +1,207 @@
+//! Holds the network's active faults, and draws the fate of each message and TCP segment.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
+use ringfence_probes::hooks::{Fate, Message, Transit};
+
+use crate::history::Machine;
+
+/// The latency of a segment in microseconds, the same as that of messages.
+const USUAL_US: std::ops::Range<u64> = 1_000..10_000;
+/// Connections break this many times less often than messages get lost, since a break affects many
+/// calls.
+const RARER: f64 = 4.0;
+/// Longer than any client waits for a hanging connection.
+const HANGS: Duration = Duration::from_secs(60);
+
+/// The probability of each fault of a message. Other messages arrive normally.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Odds {
+    /// It arrives late, up to [`Odds::late_max`].
+    pub delay: f64,
+    /// It arrives twice, the second time late.
+    pub twice: f64,
+    /// It never arrives, and the sender learns that.
+    pub lose: f64,
+    /// Its answer never arrives.
+    pub lose_answer: f64,
+    /// It never arrives, and the sender waits to its deadline.
+    pub hang: f64,
+    /// The longest delay.
+    pub late_max: Duration,
+}
+
+/// The fault probabilities that apply to messages in general.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct MessageFaults {
+    /// Between servers.
+    pub servers: Odds,
+    /// From clients to servers.
+    pub clients: Odds,
+}
+
+/// A fault of connections.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Trouble {
+    /// They break between two messages.
+    Breaks,
+    /// They break inside of a message.
+    Tears,
+    /// They stall for at most this long.
+    Stalls(Duration),
+}
+
+/// A fault that affects a share of the traffic between a server and its clients, until it is
+/// dropped.
+#[derive(Clone, Debug)]
+pub struct Disturbance {
+    pub(super) server: u64,
+    pub(super) trouble: Trouble,
+    pub(super) share: f64,
+    /// The number of times that it struck.
+    pub(super) struck: Arc<AtomicU64>,
+}
+
+/// The state of the network beyond what madsim keeps.
+pub(super) struct Net {
+    chance: SmallRng,
+    pub(super) faults: MessageFaults,
+    pub(super) slow: BTreeMap<(Machine, Machine), Duration>,
+    /// The duration of each server's syncs, which delay entries as links do.
+    pub(super) syncs: BTreeMap<u64, Duration>,
+    /// Each server's delay before it applies committed entries.
+    pub(super) applies: BTreeMap<u64, Duration>,
+    /// Each server's delay in learning that a read is confirmed.
+    pub(super) confirmations: BTreeMap<u64, Duration>,
+    pub(super) cut: BTreeSet<(Machine, Machine)>,
+    /// The active faults of connections.
+    pub(super) disturbances: Vec<Disturbance>,
+    /// The number of messages that each kind of fault affected.
+    pub(super) troubled: BTreeMap<&'static str, u64>,
+}
+
+impl Net {
+    pub(super) fn new(seed: u64) -> Self {
+        let chance = SmallRng::seed_from_u64(seed ^ 0x6e65_7477_6f72_6b73);
+        Self {
+            chance,
+            faults: MessageFaults::default(),
+            slow: BTreeMap::new(),
+            syncs: BTreeMap::new(),
+            applies: BTreeMap::new(),
+            confirmations: BTreeMap::new(),
+            cut: BTreeSet::new(),
+            disturbances: Vec::new(),
+            troubled: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the longest delay between servers, and true if messages get lost.
+    pub(super) fn weather(&self) -> (Duration, bool) {
+        let links =
+            self.slow.iter().filter(|((from, to), _)| matches!((from, to), (Machine::Server(_), Machine::Server(_))));
+        let odds = &self.faults.servers;
+        let late = if odds.delay + odds.twice > 0.0 { odds.late_max } else { Duration::ZERO };
+        let slowest = links.map(|(_, late)| *late).max().unwrap_or_default();
+        let sync = self.syncs.values().copied().max().unwrap_or_default();
+        let apply = self.applies.values().copied().max().unwrap_or_default();
+        (slowest + late + sync + apply, odds.lose + odds.lose_answer + odds.hang > 0.0)
+    }
+
+    /// Draws a message's fate.
+    pub(super) fn fate(&mut self, from: Machine, message: Message) -> Fate {
+        let to = Machine::Server(message.to);
+        // A new call over a cut link fails at once in madsim, whereas a real one gets no answer.
+        // Messages on an open stream stall in madsim, as on a TCP connection.
+        if !matches!(message.kind, "stream" | "snapshot") {
+            if self.cut.contains(&(from, to)) {
+                return Fate::Hang;
+            }
+            if self.cut.contains(&(to, from)) {
+                return Fate::LoseAnswer;
+            }
+        }
+        let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
+        // Between members, only Raft's own messages tolerate duplicates. TCP creates none.
+        let fate = match self.draw(&odds) {
+            Fate::Twice(late) if !matches!(message.kind, "vote" | "append") => Fate::Delay(late),
+            fate => fate,
+        };
+        let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
+        let (fate, name) = match fate {
+            Fate::Deliver if slow.is_zero() => return Fate::Deliver,
+            Fate::Deliver => (Fate::Delay(slow), "slow"),
+            Fate::Delay(late) => (Fate::Delay(late + slow), "delayed"),
+            Fate::Twice(late) => (Fate::Twice(late), "twice"),
+            Fate::Lose => (Fate::Lose, "lost"),
+            Fate::LoseAnswer => (Fate::LoseAnswer, "answer lost"),
+            Fate::Hang => (Fate::Hang, "hung"),
+        };
+        *self.troubled.entry(name).or_default() += 1;
+        fate
+    }
+
+    fn draw(&mut self, odds: &Odds) -> Fate {
+        if *odds == Odds::default() {
+            return Fate::Deliver;
+        }
+        let mut draw: f64 = self.chance.random();
+        let late = odds.late_max.mul_f64(self.chance.random());
+        let fates = [
+            (odds.delay, Fate::Delay(late)),
+            (odds.twice, Fate::Twice(late)),
+            (odds.lose, Fate::Lose),
+            (odds.lose_answer, Fate::LoseAnswer),
+            (odds.hang, Fate::Hang),
+        ];
+        for (odds, fate) in fates {
+            if draw < odds {
+                return fate;
+            }
+            draw -= odds;
+        }
+        Fate::Deliver
+    }
+
+    /// Draws the fate of a TCP segment.
+    pub(super) fn transit(&mut self, from: Machine, to: Machine) -> Transit {
+        if self.cut.contains(&(from, to)) {
+            return Transit::Stalls;
+        }
+        let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
+        let late = Duration::from_micros(self.chance.random_range(USUAL_US)) + slow;
+        for disturbance in &self.disturbances {
+            let meant = [from, to].contains(&Machine::Server(disturbance.server));
+            if !meant || !self.chance.random_bool(disturbance.share) {
+                continue;
+            }
+            disturbance.struck.fetch_add(1, Ordering::Relaxed);
+            return match disturbance.trouble {
+                // The last message arrives whole, or not at all.
+                Trouble::Breaks => Transit::Breaks { late, permille: if self.chance.random() { 1000 } else { 0 } },
+                Trouble::Tears => Transit::Breaks { late, permille: self.chance.random_range(1..1000) },
+                Trouble::Stalls(most) => Transit::Arrives(late + most.mul_f64(self.chance.random())),
+            };
+        }
+        let Odds { lose, lose_answer, hang, .. } = self.faults.clients;
+        let odds =
+            Odds { lose: lose / RARER, lose_answer: lose_answer / RARER, hang: hang / RARER, ..self.faults.clients };
+        let (transit, name) = match self.draw(&odds) {
+            Fate::Deliver => return Transit::Arrives(late),
+            Fate::Delay(more) | Fate::Twice(more) => (Transit::Arrives(late + more), "delayed"),
+            Fate::Lose => (Transit::Breaks { late, permille: 0 }, "lost"),
+            Fate::LoseAnswer => (Transit::Breaks { late, permille: 1000 }, "answer lost"),
+            Fate::Hang => (Transit::Arrives(HANGS), "hung"),
+        };
+        *self.troubled.entry(name).or_default() += 1;
+        transit
+    }
+}

@@ -1,0 +1,44 @@
+//! Keeps the first state that any replica reached at each recent index, to compare the other
+//! replicas with it.
+
+use std::collections::BTreeMap;
+
+use ringfence_core::{State, query::Memory};
+
+/// Number of entries for which the first replica's state is kept. A replica that is further behind
+/// gets a snapshot, or is compared by hashes alone.
+const STATES_MAX: usize = 1000;
+/// Once states differ, all later ones do.
+const DIFFERENCES_MAX: u32 = 3;
+
+/// The states that replicas had first after the latest entries. They share most of their structure.
+#[derive(Default)]
+pub(super) struct FirstStates {
+    by_index: BTreeMap<u64, (u64, State)>,
+    pub(super) differences: u32,
+}
+
+impl FirstStates {
+    /// The memory that the newest state takes.
+    pub(super) fn newest_bytes(&self) -> u64 {
+        let memory = self.by_index.values().next_back().and_then(|(_, state)| state.read(&Memory).ok());
+        memory.unwrap_or_default().total()
+    }
+
+    /// Returns the server that first reached this entry, and its state at that point. Returns
+    /// `None` if this server is the first, or if enough differences are recorded: the first few
+    /// explain the rest.
+    pub(super) fn first(&mut self, index: u64, server: u64, state: &State) -> Option<(u64, State)> {
+        if self.differences >= DIFFERENCES_MAX {
+            return None;
+        }
+        if let Some(first) = self.by_index.get(&index) {
+            return Some(first.clone());
+        }
+        self.by_index.insert(index, (server, state.clone()));
+        if self.by_index.len() > STATES_MAX {
+            self.by_index.pop_first();
+        }
+        None
+    }
+}

@@ -1,0 +1,76 @@
+//! The configuration of a world.
+
+use std::time::Duration;
+
+use ringfence_core::levels::LEVEL_NEWEST;
+
+use crate::techniques::Technique;
+
+/// The configuration of a world.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The number of founders. Their ids count from 1.
+    pub servers: u8,
+    /// The feature level that they support at first.
+    pub level: u32,
+    /// Machines for clients, numbered from 1.
+    pub clients: u8,
+    /// The seed of the world's own generators.
+    pub seed: u64,
+    /// Entries between snapshots.
+    pub snapshot_entries: u64,
+    /// Entries kept before a snapshot.
+    pub keep_entries: u64,
+    /// The interval of a leader's heartbeats.
+    pub heartbeat_ms: u64,
+    /// The shortest election timeout.
+    pub election_timeout_ms_min: u64,
+    /// The longest election timeout.
+    pub election_timeout_ms_max: u64,
+    /// The duration of a sync on a healthy disk.
+    pub sync_time: Duration,
+    /// Real sled keeps the logs in a system directory instead of on simulated disks. All written
+    /// data survives a kill, and the history doesn't record the disks' contents.
+    pub real_disks: bool,
+    /// Servers whose version has ZooKeeper's protocol serve it.
+    pub zookeeper: bool,
+    /// Servers whose version has Redis' protocol serve it.
+    pub redis: bool,
+    /// Workers take sets of locks, campaign with priorities, and hang under `max_hold`.
+    pub sets: bool,
+    /// Workers bring rare moments about, and watches get each revision in small parts.
+    pub moments: bool,
+    /// A technique to leave out.
+    pub without: Option<Technique>,
+}
+
+impl Plan {
+    /// Returns true if the world may use this technique.
+    #[must_use]
+    pub fn allows(&self, technique: Technique) -> bool {
+        self.without != Some(technique)
+    }
+}
+
+impl Default for Plan {
+    fn default() -> Self {
+        Self {
+            servers: 3,
+            level: LEVEL_NEWEST,
+            clients: 5,
+            seed: 1,
+            snapshot_entries: 500,
+            keep_entries: 100,
+            heartbeat_ms: 100,
+            election_timeout_ms_min: 300,
+            election_timeout_ms_max: 600,
+            sync_time: Duration::from_millis(1),
+            real_disks: false,
+            zookeeper: false,
+            redis: false,
+            sets: false,
+            moments: false,
+            without: None,
+        }
+    }
+}

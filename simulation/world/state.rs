@@ -1,0 +1,281 @@
+//! [`World`], and the state that its methods in the other files share.
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use madsim::{runtime::Handle, task::NodeId};
+use ringfence_client::Client;
+use ringfence_probes::hooks::Happening;
+use ringfence_raft::{MemoryDisk, Node};
+use ringfence_replica::Replica;
+use ringfence_service::Service;
+use tempfile::TempDir;
+use tokio::sync::{mpsc, oneshot};
+
+use super::{Plan, Setup, client, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
+use crate::history::{Machine, Recorder, Time};
+
+/// Maximum drift of a clock. Leases allow for a hundredth of the TTL, shared by two clocks.
+pub const DRIFT_ALLOWANCE_PPM: u64 = 5_000;
+
+/// A handle to one simulated cluster with its clients. Clones share the same state.
+#[derive(Clone)]
+pub struct World {
+    pub(super) shared: Arc<Shared>,
+}
+
+pub(super) struct Shared {
+    pub(super) plan: Plan,
+    /// The directory for real disks, which is deleted with the world.
+    pub(super) directory: Option<TempDir>,
+    pub(super) handle: Handle,
+    pub(super) recorder: Recorder,
+    pub(super) inner: Mutex<Inner>,
+}
+
+pub(super) struct Inner {
+    pub(super) machines: BTreeMap<Machine, NodeId>,
+    pub(super) servers: BTreeMap<u64, Machinery>,
+    /// The newest term that was seen, and its leader.
+    pub(super) led: (u64, u64),
+    pub(super) drift: BTreeMap<Machine, Drift>,
+    pub(super) net: Net,
+    pub(super) listeners: Vec<mpsc::UnboundedSender<(Time, u64, Happening)>>,
+    /// The count of each kind of event.
+    pub(super) happened: BTreeMap<Happening, u64>,
+    /// Caches the term of each log record, by the record's index and hash. Most records recur in
+    /// the next sample and on the next disk.
+    pub(super) terms: BTreeMap<(u64, u64), u64>,
+    pub(super) states: FirstStates,
+    pub(super) redis_keys: RedisKeys,
+    pub(super) state_bytes_max: Option<u64>,
+    pub(super) next_server: u64,
+    pub(super) gone: BTreeSet<u64>,
+}
+
+/// A server's machine.
+pub(super) struct Machinery {
+    pub(super) disk: MemoryDisk,
+    pub(super) life: u32,
+    pub(super) up: bool,
+    pub(super) paused: bool,
+    /// The machine has no power, so its peers don't learn that their connections have ended.
+    pub(super) off: bool,
+    pub(super) join: bool,
+    /// Asks the running server to stop gracefully.
+    pub(super) stop: Option<oneshot::Sender<oneshot::Sender<()>>>,
+    /// The error with which its last life ended, if any.
+    pub(super) failure: Option<String>,
+    /// Its disk failed or was full in this life.
+    pub(super) excused: bool,
+    /// A record of its log is corrupt.
+    pub(super) rotten: bool,
+    /// A part of its files is deleted, and no life has started from the rest.
+    pub(super) damaged: bool,
+    /// It applies its next entry wrongly.
+    pub(super) misapplies: bool,
+    /// The configuration of its next life.
+    pub(super) setup: Setup,
+    /// The newest feature level that its next life understands.
+    pub(super) level: u32,
+    /// Its service, once it serves.
+    pub(super) service: Option<Service>,
+    /// Its Raft node, once it serves.
+    pub(super) node: Option<Node>,
+    /// Its replica, once it serves.
+    pub(super) replica: Option<Arc<Replica>>,
+}
+
+/// The rate and offset of a machine's clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Drift {
+    pub(super) ppm: i64,
+    /// The true time at which this rate began.
+    pub(super) since: Time,
+    /// The clock's reading at that time, in nanoseconds.
+    pub(super) local: u64,
+}
+
+impl Drift {
+    pub(super) fn local_ns(&self, now: Time) -> u64 {
+        let passed = i128::from(now.saturating_sub(self.since));
+        let more = passed * i128::from(self.ppm) / 1_000_000;
+        u64::try_from(i128::from(self.local) + passed + more).unwrap_or(u64::MAX)
+    }
+}
+
+thread_local! {
+    /// The machines of this thread's world, by their nodes.
+    static MACHINES: RefCell<BTreeMap<NodeId, Machine>> = const { RefCell::new(BTreeMap::new()) };
+}
+
+/// Returns the machine of the current task. Must run inside madsim's runtime.
+#[must_use]
+pub fn here() -> Option<Machine> {
+    machine(madsim::plugin::node())
+}
+
+pub(super) fn machine(node: NodeId) -> Option<Machine> {
+    MACHINES.with_borrow(|machines| machines.get(&node).copied())
+}
+
+impl World {
+    /// Creates a world that has no machines yet.
+    pub(super) fn new(plan: &Plan, recorder: Recorder) -> Self {
+        let handle = Handle::current();
+        MACHINES.take();
+        let inner = Inner {
+            machines: BTreeMap::new(),
+            servers: BTreeMap::new(),
+            led: (0, 0),
+            drift: BTreeMap::new(),
+            net: Net::new(plan.seed),
+            listeners: Vec::new(),
+            happened: BTreeMap::new(),
+            terms: BTreeMap::new(),
+            states: FirstStates::default(),
+            redis_keys: RedisKeys::default(),
+            state_bytes_max: None,
+            next_server: u64::from(plan.servers) + 1,
+            gone: BTreeSet::new(),
+        };
+        let directory =
+            plan.real_disks.then(|| tempfile::tempdir().unwrap_or_else(|error| panic!("no directory: {error}")));
+        let shared = Shared { plan: plan.clone(), directory, handle, recorder, inner: Mutex::new(inner) };
+        Self { shared: Arc::new(shared) }
+    }
+
+    pub(super) fn add_machine(&self, machine: Machine, name: String, ip: Ipv4Addr) -> NodeId {
+        let node = self.shared.handle.create_node().name(name).ip(ip.into()).build().id();
+        let mut inner = self.inner();
+        // Each clock starts at another reading, so that code can't compare clocks.
+        let begin = Drift { ppm: 0, since: self.recorder().now(), local: clock_begins(self.shared.plan.seed, machine) };
+        inner.drift.insert(machine, begin);
+        inner.machines.insert(machine, node);
+        MACHINES.with_borrow_mut(|machines| machines.insert(node, machine));
+        node
+    }
+
+    pub(super) fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.shared.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Servers that exist now: founding and new ones, up or down, but not retired ones.
+    #[must_use]
+    pub fn servers(&self) -> Vec<u64> {
+        let inner = self.inner();
+        inner.servers.keys().filter(|id| !inner.gone.contains(*id)).copied().collect()
+    }
+
+    /// Numbers of the clients' machines.
+    #[must_use]
+    pub fn clients(&self) -> Vec<u32> {
+        (1..=u32::from(self.shared.plan.clients)).collect()
+    }
+
+    /// Returns true if clients on this machine use links besides gRPC. Most do.
+    #[must_use]
+    pub fn has_links(&self, machine: Machine) -> bool {
+        !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
+    }
+
+    #[must_use]
+    pub fn plan(&self) -> &Plan {
+        &self.shared.plan
+    }
+
+    #[must_use]
+    pub fn recorder(&self) -> &Recorder {
+        &self.shared.recorder
+    }
+
+    /// Subscribes to the servers' internal events, each with its time and server.
+    #[must_use]
+    pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, u64, Happening)> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.inner().listeners.push(sender);
+        receiver
+    }
+
+    /// Returns the count of each kind of event so far.
+    #[must_use]
+    pub fn happened(&self) -> BTreeMap<Happening, u64> {
+        self.inner().happened.clone()
+    }
+
+    /// Lets a machine's clock run faster (or slower) from now on, by parts per million of true
+    /// time.
+    pub fn drift(&self, machine: Machine, ppm: i64) {
+        self.recorder().drift(ppm.unsigned_abs(), ppm.unsigned_abs() <= DRIFT_ALLOWANCE_PPM);
+        let now = self.recorder().now();
+        let mut inner = self.inner();
+        let local = inner.drift.get(&machine).map_or(now, |drift| drift.local_ns(now));
+        inner.drift.insert(machine, Drift { ppm, since: now, local });
+    }
+
+    /// Creates a client that knows these servers. Create and use it only on a client's machine; see
+    /// [`World::spawn_on_client`].
+    ///
+    /// # Errors
+    /// The client can't be built.
+    pub fn client(&self, servers: &[u64], deadline: Duration) -> Result<Client, String> {
+        client(servers, deadline)
+    }
+
+    /// Runs something on a client's machine.
+    ///
+    /// # Panics
+    /// If there is no such machine.
+    #[track_caller]
+    pub fn spawn_on_client<F>(&self, machine: u32, work: F) -> madsim::task::JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let node = self.inner().machines.get(&Machine::Client(machine)).copied();
+        let Some(node) = node.and_then(|node| self.shared.handle.get_node(node)) else {
+            panic!("there is no client machine {machine}");
+        };
+        node.spawn(work)
+    }
+
+    /// Runs `work` on a client's machine, and waits for it.
+    ///
+    /// # Errors
+    /// The work failed or panicked.
+    pub async fn on_client<F, T>(&self, machine: u32, work: F) -> Result<T, String>
+    where
+        F: Future<Output = Result<T, String>> + Send + 'static,
+        T: Send + 'static,
+    {
+        self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
+    }
+
+    /// Lets the state grow by at most `room` bytes from its present size. `None` lifts the limit.
+    pub fn bound_state(&self, room: Option<u64>) {
+        let mut inner = self.inner();
+        inner.state_bytes_max = room.map(|room| inner.states.newest_bytes() + room);
+    }
+
+    /// A server's disk, with its faults.
+    #[must_use]
+    pub fn disk(&self, id: u64) -> Option<MemoryDisk> {
+        self.inner().servers.get(&id).map(|server| server.disk.clone())
+    }
+}
+
+/// The initial reading of a machine's clock, in nanoseconds: up to a year.
+fn clock_begins(seed: u64, machine: Machine) -> u64 {
+    const YEAR: u64 = 365 * 24 * 3_600 * 1_000_000_000;
+    drawn(seed, "", machine) % YEAR
+}
+
+/// Returns a number that depends only on the seed, the purpose and the machine.
+fn drawn(seed: u64, purpose: &str, machine: Machine) -> u64 {
+    xxhash_rust::xxh3::xxh3_64_with_seed(format!("{purpose}{machine:?}").as_bytes(), seed)
+}
