@@ -283,13 +283,13 @@ impl fmt::Display for Bank {
 }
 
 /// Searches for each mistake. `broken` runs one seed with a mistake, and returns the name of the
-/// checker that reported the first violation. `told` receives each row when it is ready. Searches
+/// checker that reported the first violation. `on_row` receives each row when it is ready. Searches
 /// for different mistakes run in parallel, but each runs its seeds in sequence: most mistakes show
 /// with the first seed, so running the next would be wasted.
 pub fn run_bank(
     effort: &Effort,
     broken: impl Fn(&Expected, u64) -> Option<String> + Sync,
-    mut told: impl FnMut(&Row),
+    mut on_row: impl FnMut(&Row),
 ) -> Bank {
     let wanted = EXPECTED.iter().filter(|expected| effort.bugs.is_empty() || effort.bugs.contains(&expected.bug));
     let row = |expected: &Expected| {
@@ -305,7 +305,7 @@ pub fn run_bank(
     };
     let mut bank = Bank::default();
     several(wanted, effort.jobs, row, |row| {
-        told(&row);
+        on_row(&row);
         bank.rows.push(row);
     });
     bank

@@ -131,9 +131,9 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let (trace, recorder) = (trace(&options), Recorder::simulated());
     let there = (trace.clone(), recorder.clone());
     let thread = std::thread::Builder::new().name(format!("{THREAD} {seed}")).stack_size(STACK);
-    let (tell, ended) = mpsc::channel();
+    let (sender, ended) = mpsc::channel();
     // The receiver is gone if the run took too long.
-    let ran = thread.spawn(move || drop(tell.send(one(&copy, &options, there))));
+    let ran = thread.spawn(move || drop(sender.send(one(&copy, &options, there))));
     let mut outcome = match ran.map(|_| ended.recv_timeout(REAL_TIME_MAX)) {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(RecvTimeoutError::Disconnected)) => nothing(schedule, "the thread of the world panicked outside of it"),
@@ -227,7 +227,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.set_time_limit(limit);
             // sled has threads of its own.
             runtime.set_allow_system_thread(schedule.profile.has_real_disks());
-            runtime.block_on(async { tell(schedule, options.without, world_recorder).await })
+            runtime.block_on(async { simulate(schedule, options.without, world_recorder).await })
         }))
     });
     // A world that panicked has not finished its history.
@@ -307,7 +307,7 @@ enum Clients {
 }
 
 /// Runs a world to its end. Returns its history, and the violations that the history can't show.
-async fn tell(schedule: &Schedule, without: Option<Technique>, recorder: Recorder) -> (History, Vec<Broken>) {
+async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Recorder) -> (History, Vec<Broken>) {
     let world = World::start(&plan(schedule, without), recorder);
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
     let weights = match schedule.profile {
@@ -398,8 +398,8 @@ async fn lose_majority(world: &World, voters: &BTreeSet<u64>) -> Option<String> 
     Some(format!("servers {lost:?}, a majority, have lost their disks, and {did}"))
 }
 
-/// Waits until `look` reports no more problems, and records whether that happened in time.
-async fn in_time<F>(world: &World, what: &str, look: impl Fn() -> F)
+/// Waits until `poll` reports no more problems, and records whether that happened in time.
+async fn in_time<F>(world: &World, what: &str, poll: impl Fn() -> F)
 where
     F: Future<Output = Result<(), String>>,
 {
@@ -408,7 +408,7 @@ where
     let mut last = String::new();
     let mut done = None;
     while done.is_none() && world.recorder().now() < until {
-        match look().await {
+        match poll().await {
             Ok(()) => done = Some(world.recorder().now()),
             Err(why) => last = why,
         }
@@ -419,13 +419,13 @@ where
 
 /// Waits until every server that lost its disk has a successor.
 async fn all_replaced(world: &World, operator: &Operator) {
-    let look = async || if operator.replaced_all() { Ok(()) } else { Err("one is still missing".to_owned()) };
-    in_time(world, "servers without disks are replaced", look).await;
+    let poll = async || if operator.replaced_all() { Ok(()) } else { Err("one is still missing".to_owned()) };
+    in_time(world, "servers without disks are replaced", poll).await;
 }
 
 /// Waits until all members have the same applied index and hash.
 async fn same_state(world: &World, operator: &Operator) {
-    let look = async || {
+    let poll = async || {
         let members = operator.members().await.ok_or("the members are not known")?;
         let states: Vec<_> = members.members.iter().map(|member| (member.id, last_state(world, member.id))).collect();
         match states.first() {
@@ -433,7 +433,7 @@ async fn same_state(world: &World, operator: &Operator) {
             _ => Err(format!("index and hash of each: {states:x?}")),
         }
     };
-    in_time(world, "all members come to the same state", look).await;
+    in_time(world, "all members come to the same state", poll).await;
 }
 
 /// The last index that a server applied, with the state's hash there.

@@ -10,7 +10,7 @@ pub fn several<Item: Send, T: Send>(
     items: impl IntoIterator<Item = Item, IntoIter: Send>,
     jobs: usize,
     work: impl Fn(Item) -> T + Sync,
-    told: impl FnMut(T),
+    on_result: impl FnMut(T),
 ) {
     let items = &Mutex::new(items.into_iter());
     let next = || items.lock().ok()?.next();
@@ -26,6 +26,6 @@ pub fn several<Item: Send, T: Send>(
             });
         }
         drop(sender);
-        results.into_iter().for_each(told);
+        results.into_iter().for_each(on_result);
     });
 }

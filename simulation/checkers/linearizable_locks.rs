@@ -184,7 +184,7 @@ fn check_lock(
             claim.may_go(facts.gone_at(ended));
         }
         goes.extend(claim.goes.map(|goes| (*token, goes)));
-        let first = calls.iter().find(|call| tells_of(call, *token)).copied();
+        let first = calls.iter().find(|call| mentions_token(call, *token)).copied();
         let timed = Timed { start: claim.start, end: claim.end, op: Op::Grant(*token, claim.mode) };
         ops.extend(first.map(|call| (timed, call)));
     }
@@ -318,7 +318,7 @@ fn op_of(call: &Call, claims: &mut BTreeMap<u64, Claim>) -> Option<Op> {
     }
 }
 
-fn tells_of(call: &Call, wanted: u64) -> bool {
+fn mentions_token(call: &Call, wanted: u64) -> bool {
     match &call.ended {
         Ended::Ok(Answer::Token { token }) => *token == wanted,
         Ended::Ok(Answer::Queue { owners, .. }) => owners.contains(&wanted),

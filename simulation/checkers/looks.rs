@@ -25,7 +25,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if shown.is_empty() {
         return;
     }
-    let mut there = There::default();
+    let mut there = LogState::default();
     for (&index, entry) in &facts.history.entries {
         let revision = there.revision_after(entry);
         if revision > there.revision {
@@ -40,7 +40,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     report(shown.remove(&there.revision), &there, findings);
 }
 
-fn report(left: Option<Vec<Shown<'_>>>, there: &There<'_>, findings: &mut Findings) {
+fn report(left: Option<Vec<Shown<'_>>>, there: &LogState<'_>, findings: &mut Findings) {
     for Shown { call, .. } in left.into_iter().flatten() {
         let was = there.lines(call).join("; ");
         findings.broken(call.end, format!("there was [{was}]: {}", say(call)));
@@ -72,7 +72,7 @@ fn queue(owners: &[u64], waiters: &[u64]) -> Vec<String> {
 
 /// The locks, sessions and keys that result from the log.
 #[derive(Default)]
-struct There<'a> {
+struct LogState<'a> {
     revision: u64,
     queues: Queues<'a>,
     /// The TTL of each session, in milliseconds.
@@ -81,7 +81,7 @@ struct There<'a> {
     keys: BTreeMap<&'a str, u64>,
 }
 
-impl<'a> There<'a> {
+impl<'a> LogState<'a> {
     fn revision_after(&self, entry: &Entry) -> u64 {
         let made = entry.changes.iter().map(|version| version.revision).chain(entry.advanced.iter().copied());
         made.max().unwrap_or_default().max(self.revision)

@@ -54,14 +54,14 @@ pub(super) enum Order<S> {
 }
 
 /// A linked list of the calls that aren't placed yet, in order of their starts.
-struct Left {
+struct Remaining {
     next: Vec<usize>,
     before: Vec<usize>,
     taken: Vec<u64>,
     count: usize,
 }
 
-impl Left {
+impl Remaining {
     /// Call `n` is at position `n + 1`. The list is circular, with its head at 0.
     fn all(count: usize) -> Self {
         let next = (0..=count).map(|at| if at == count { 0 } else { at + 1 }).collect();
@@ -102,15 +102,21 @@ pub(super) fn search<M: Model>(
     initial: M::State,
     steps_max: u64,
 ) -> Order<M::State> {
-    let mut search =
-        Search { model, calls, left: Left::all(calls.len()), seen: HashSet::new(), farthest: None, steps: steps_max };
+    let mut search = Search {
+        model,
+        calls,
+        left: Remaining::all(calls.len()),
+        seen: HashSet::new(),
+        farthest: None,
+        steps: steps_max,
+    };
     search.run(initial)
 }
 
 struct Search<'a, M: Model> {
     model: &'a M,
     calls: &'a [Timed<M::Op>],
-    left: Left,
+    left: Remaining,
     seen: HashSet<(usize, Box<[u64]>, M::State)>,
     /// The longest attempt: the number of calls left, the first of them to end, and the state.
     farthest: Option<(usize, usize, M::State)>,

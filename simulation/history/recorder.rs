@@ -74,12 +74,19 @@ impl Recorder {
         OpenCall { recorder: self.clone(), call: Some((client, since, action)) }
     }
 
-    /// Records that a client believes it owns a lock, if `look` returns true. The time is taken
+    /// Records that a client believes it owns a lock, if `is_owner` returns true. The time is taken
     /// before the check, so a client that is delayed afterwards is never recorded as an owner at a
     /// time when it no longer was one.
-    pub fn belief(&self, client: ClientId, lock: &str, mode: Mode, token: u64, look: impl FnOnce() -> bool) -> bool {
+    pub fn belief(
+        &self,
+        client: ClientId,
+        lock: &str,
+        mode: Mode,
+        token: u64,
+        is_owner: impl FnOnce() -> bool,
+    ) -> bool {
         let at = self.now();
-        let owns = look();
+        let owns = is_owner();
         if owns {
             let belief = Belief { client, lock: lock.to_owned(), mode, token, at };
             self.write(|book| book.history.beliefs.push(belief));

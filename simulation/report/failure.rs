@@ -56,7 +56,7 @@ pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> Strin
     }
     text.push_str("\nThe servers at that moment\n");
     for server in servers(history) {
-        text.push_str(&format!("  {server}: {}\n", standing(history, server, first.at)));
+        text.push_str(&format!("  {server}: {}\n", server_status(history, server, first.at)));
     }
     if AVAILABILITY.contains(&first.checker) {
         text.push_str(&complaints(history, first.at));
@@ -70,7 +70,7 @@ pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> Strin
 }
 
 /// Describes a server's condition at a time, and its cause.
-fn standing(history: &History, server: Server, at: Time) -> String {
+fn server_status(history: &History, server: Server, at: Time) -> String {
     let me = Machine::Server(server);
     let mut condition = "not started yet".to_owned();
     let mut cut = BTreeSet::new();

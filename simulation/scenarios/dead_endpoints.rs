@@ -15,7 +15,7 @@ const HOLDER: u32 = 1;
 const WAITER: u32 = 2;
 const DEAD: usize = 8;
 /// The bound of the checker `told_in_time`.
-const TOLD_WITHIN: Duration = Duration::from_secs(10);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Neither session ends during the scenario.
 const TTL: Duration = Duration::from_secs(120);
 
@@ -54,11 +54,11 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         world.on_client(ABOVE, transfer).await?;
     }
     // A member that is cut off would end the wait itself, and one that hangs would miss a ping.
-    world.apply_time(member, 2 * TOLD_WITHIN);
+    world.apply_time(member, 2 * GRANT_TIMEOUT);
     let (rest, token) = (Vec::from_iter(all.iter().copied().filter(|id| *id != member)), held.token());
     let release = async move { client(&rest, DEADLINE)?.locks().force_release("lock", token).await.map_err(said) };
     world.on_client(ABOVE, release).await?;
-    let told = timeout(TOLD_WITHIN, waiting).await.map_err(|_| "the waiter isn't told of its grant in time")?;
+    let told = timeout(GRANT_TIMEOUT, waiting).await.map_err(|_| "the waiter isn't told of its grant in time")?;
     let guard = told.map_err(|error| error.to_string())??;
 
     world.apply_time(member, Duration::ZERO);

@@ -30,7 +30,7 @@ use steps::{ABOVE, DEADLINE};
 /// Maximum simulated time of a scenario.
 const LONGEST: Duration = Duration::from_secs(1800);
 
-type Told = Pin<Box<dyn Future<Output = Result<(), String>>>>;
+type ScriptFuture = Pin<Box<dyn Future<Output = Result<(), String>>>>;
 
 pub struct Scenario {
     /// Its name, as `--scenario` takes it.
@@ -38,7 +38,7 @@ pub struct Scenario {
     /// A one-line description.
     pub about: &'static str,
     plan: fn() -> Plan,
-    script: fn(World) -> Told,
+    script: fn(World) -> ScriptFuture,
 }
 
 /// All scenarios.
@@ -115,7 +115,7 @@ impl Scenario {
                 let world = World::start(&Plan { seed, ..(self.plan)() }, Recorder::simulated());
                 let mut told = (self.script)(world.clone()).await;
                 if told.is_ok() {
-                    told = look_at_all(&world).await;
+                    told = read_final_keyspace(&world).await;
                 }
                 world.record_logs();
                 let history = world.recorder().finish();
@@ -135,10 +135,10 @@ fn three_servers() -> Plan {
 }
 
 /// Records the final keyspace.
-async fn look_at_all(world: &World) -> Result<(), String> {
+async fn read_final_keyspace(world: &World) -> Result<(), String> {
     let servers = world.servers();
-    let looking = async move { whole_keyspace(&client(&servers, DEADLINE)?).await };
-    let (found, revision) = world.on_client(ABOVE, looking).await?;
+    let reading = async move { whole_keyspace(&client(&servers, DEADLINE)?).await };
+    let (found, revision) = world.on_client(ABOVE, reading).await?;
     world.recorder().last(found, revision);
     Ok(())
 }

@@ -31,18 +31,18 @@ impl<T: Target> Injector<T> {
     #[must_use]
     pub fn start(target: Arc<T>, schedule: &Schedule) -> Self {
         let injection = Injection { target, shared: Arc::default() };
-        let mut tied: BTreeMap<(Happening, u64), Vec<(Ms, Timed)>> = BTreeMap::new();
+        let mut triggered: BTreeMap<(Happening, u64), Vec<(Ms, Timed)>> = BTreeMap::new();
         for timed in schedule.faults.clone() {
             match timed.when {
                 When::At(ms) => injection.spawn(timed, Ms(ms), None),
                 When::On { happening, nth, delay_ms } => {
-                    tied.entry((happening, nth)).or_default().push((Ms(delay_ms), timed));
+                    triggered.entry((happening, nth)).or_default().push((Ms(delay_ms), timed));
                 }
             }
         }
-        if !tied.is_empty() {
-            let tying = injection.clone();
-            injection.keep(tokio::spawn(async move { tying.tie(tied).await }));
+        if !triggered.is_empty() {
+            let listener = injection.clone();
+            injection.keep(tokio::spawn(async move { listener.await_triggers(triggered).await }));
         }
         Self { injection, seed: schedule.seed }
     }
@@ -111,18 +111,18 @@ impl<T: Target> Injection<T> {
             if after != Ms(0) {
                 injection.sleep(after).await;
             }
-            injection.once(timed, there).await;
+            injection.inject(timed, there).await;
         }));
     }
 
     /// Waits for the events that trigger faults.
-    async fn tie(&self, mut tied: BTreeMap<(Happening, u64), Vec<(Ms, Timed)>>) {
+    async fn await_triggers(&self, mut triggered: BTreeMap<(Happening, u64), Vec<(Ms, Timed)>>) {
         let mut happens = self.target.on_happening();
         let mut counts: BTreeMap<Happening, u64> = BTreeMap::new();
         while let Some(Some((_, server, happening))) = self.shared.over.or(happens.recv()).await {
             let count = counts.entry(happening).or_default();
             *count += 1;
-            for (delay, timed) in tied.remove(&(happening, *count)).into_iter().flatten() {
+            for (delay, timed) in triggered.remove(&(happening, *count)).into_iter().flatten() {
                 self.spawn(timed, delay, Some(server));
             }
         }
@@ -157,7 +157,7 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    async fn once(&self, timed: Timed, there: Option<Server>) {
+    async fn inject(&self, timed: Timed, there: Option<Server>) {
         if self.over() {
             return;
         }
@@ -257,22 +257,22 @@ impl<T: Target> Injection<T> {
             Fault::Flap { up_ms, down_ms, ms, .. } => self.flap(id, (up_ms, down_ms), ms, record).await,
             Fault::Slow { by_ms, ms, .. } => {
                 let slow = |slow: bool| target.slow_sends(id, slow.then(|| Duration::from_millis(by_ms.0)));
-                self.lasting(Damage::SlowSends(id), ms, record, slow).await;
+                self.apply_damage_for(Damage::SlowSends(id), ms, record, slow).await;
             }
             Fault::SlowSync { by_ms, ms, .. } => {
                 let slow = |slow: bool| target.slow_syncs(id, slow.then(|| Duration::from_millis(by_ms.0)));
-                self.lasting(Damage::SlowSyncs(id), ms, record, slow).await;
+                self.apply_damage_for(Damage::SlowSyncs(id), ms, record, slow).await;
             }
             Fault::SlowApply { by_ms, ms, .. } => {
                 let slow = |slow: bool| target.slow_applies(id, slow.then(|| Duration::from_millis(by_ms.0)));
-                self.lasting(Damage::SlowApplies(id), ms, record, slow).await;
+                self.apply_damage_for(Damage::SlowApplies(id), ms, record, slow).await;
             }
             Fault::FailingSync { ms, .. } => {
-                self.lasting(Damage::FailingSyncs(id), ms, record, |fail| target.fail_syncs(id, fail)).await;
+                self.apply_damage_for(Damage::FailingSyncs(id), ms, record, |fail| target.fail_syncs(id, fail)).await;
                 self.boot(id).await;
             }
             Fault::FullDisk { ms, .. } => {
-                self.lasting(Damage::FullDisk(id), ms, record, |full| target.fill_disk(id, full)).await;
+                self.apply_damage_for(Damage::FullDisk(id), ms, record, |full| target.fill_disk(id, full)).await;
                 self.boot(id).await;
             }
             Fault::Transfer { .. } => record.effective(target.transfer(id).await),
@@ -282,7 +282,7 @@ impl<T: Target> Injection<T> {
 
     /// Applies damage for a while, unless it is already in place. `set` applies it, and reverts it
     /// once no fault needs it.
-    async fn lasting<F>(&self, damage: Damage, ms: Ms, record: Record, set: impl Fn(bool) -> F + Send + Sync)
+    async fn apply_damage_for<F>(&self, damage: Damage, ms: Ms, record: Record, set: impl Fn(bool) -> F + Send + Sync)
     where
         F: Future<Output = bool> + Send,
     {
@@ -295,7 +295,7 @@ impl<T: Target> Injection<T> {
     }
 
     async fn pause(&self, machine: Machine, ms: Ms, record: Record) {
-        self.lasting(Damage::Paused(machine), ms, record, |paused| self.target.pause(machine, paused)).await;
+        self.apply_damage_for(Damage::Paused(machine), ms, record, |paused| self.target.pause(machine, paused)).await;
     }
 
     async fn messages(&self, timed: &Timed, ms: Ms, record: Record) {

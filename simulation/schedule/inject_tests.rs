@@ -7,13 +7,13 @@ use crate::history::{ClientId, Recorder, Time};
 
 /// A fake target with three servers and a client, which tracks its damage.
 #[derive(Default)]
-struct Paper {
+struct FakeTarget {
     recorder: Option<Recorder>,
     broken: Mutex<BTreeSet<String>>,
     down: Mutex<BTreeSet<Server>>,
 }
 
-impl Paper {
+impl FakeTarget {
     fn new() -> Arc<Self> {
         Arc::new(Self { recorder: Some(Recorder::new(|| 0)), ..Self::default() })
     }
@@ -32,7 +32,7 @@ impl Paper {
     }
 }
 
-impl Target for Paper {
+impl Target for FakeTarget {
     fn recorder(&self) -> &Recorder {
         self.recorder.as_ref().unwrap()
     }
@@ -120,51 +120,51 @@ fn schedule(faults: &[&str]) -> Schedule {
 }
 
 /// Waits until the condition holds. The test hangs if it never does.
-async fn until(so: impl Fn() -> bool) {
-    while !so() {
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test]
 async fn damage_outlasts_a_short_fault_while_another_needs_it() {
-    let paper = Paper::new();
+    let target = FakeTarget::new();
     let faults = schedule(&[&format!("pause whom=2 ms={HOUR}"), "pause whom=2 ms=0", "full-disk whom=3 ms=0"]);
-    let injector = Injector::start(paper.clone(), &faults);
-    until(|| paper.effects().len() == 2 && paper.broken().len() == 1).await;
-    assert_eq!(paper.broken(), ["pause of Server(2)"]);
+    let injector = Injector::start(target.clone(), &faults);
+    until(|| target.effects().len() == 2 && target.broken().len() == 1).await;
+    assert_eq!(target.broken(), ["pause of Server(2)"]);
     injector.end();
     injector.settle().await;
-    assert_eq!(paper.broken(), ["pause of Server(2)"], "once faults are over, none mends what it broke");
+    assert_eq!(target.broken(), ["pause of Server(2)"], "once faults are over, none mends what it broke");
     injector.mend_all().await;
-    assert_eq!(paper.broken(), [""; 0]);
+    assert_eq!(target.broken(), [""; 0]);
 }
 
 #[tokio::test]
 async fn a_majority_is_mended_and_the_rest_stays_down() {
-    let paper = Paper::new();
-    let injector = Injector::start(paper.clone(), &schedule(&[&format!("blackout kept=all down_ms={HOUR}")]));
-    until(|| paper.effects().contains_key("blackout")).await;
+    let target = FakeTarget::new();
+    let injector = Injector::start(target.clone(), &schedule(&[&format!("blackout kept=all down_ms={HOUR}")]));
+    until(|| target.effects().contains_key("blackout")).await;
     injector.end();
     injector.settle().await;
-    assert_eq!(paper.down.lock().unwrap().len(), 3, "nobody is started once faults are over");
+    assert_eq!(target.down.lock().unwrap().len(), 3, "nobody is started once faults are over");
     let core = injector.mend_core().await;
-    assert_eq!((core.len(), paper.down.lock().unwrap().len()), (2, 1));
-    assert!(core.iter().all(|server| paper.is_up(*server)));
+    assert_eq!((core.len(), target.down.lock().unwrap().len()), (2, 1));
+    assert!(core.iter().all(|server| target.is_up(*server)));
     injector.mend_all().await;
-    assert_eq!(paper.down.lock().unwrap().len(), 0);
+    assert_eq!(target.down.lock().unwrap().len(), 0);
 }
 
 #[tokio::test]
 async fn effects_are_recorded_once() {
-    let paper = Paper::new();
+    let target = FakeTarget::new();
     let lost = format!("lost of=both permille=100 ms={HOUR}");
     let alone = format!("alone whom=leader clients=none ms={HOUR}");
-    let injector = Injector::start(paper.clone(), &schedule(&[&lost, &alone, "alone whom=9 clients=none ms=1"]));
-    until(|| paper.recorder().read(|history| history.faults.len()) == 2).await;
+    let injector = Injector::start(target.clone(), &schedule(&[&lost, &alone, "alone whom=9 clients=none ms=1"]));
+    until(|| target.recorder().read(|history| history.faults.len()) == 2).await;
     injector.end();
     injector.settle().await;
-    let mut effects = paper
+    let mut effects = target
         .recorder()
         .read(|history| history.faults.iter().map(|fault| (fault.kind, fault.effective)).collect::<Vec<_>>());
     effects.sort_unstable();

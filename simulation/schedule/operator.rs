@@ -42,10 +42,10 @@ pub struct Operator {
     number: ClientId,
     /// Held during a change.
     turn: Arc<tokio::sync::Mutex<()>>,
-    known: Arc<Mutex<Known>>,
+    view: Arc<Mutex<MembershipView>>,
 }
 
-struct Known {
+struct MembershipView {
     voters: BTreeSet<u64>,
     lost: BTreeSet<u64>,
     /// True while a change has an unknown outcome.
@@ -54,7 +54,7 @@ struct Known {
     replacing: usize,
 }
 
-impl Known {
+impl MembershipView {
     /// Returns true if a quorum of these voters has all acknowledged writes, and can commit.
     fn can_bear(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
         voters.difference(lost).count() > voters.len() / 2
@@ -68,13 +68,13 @@ impl Operator {
         let machine =
             Handle::current().create_node().name("operator").ip(Ipv4Addr::new(10, 0, 2, 1).into()).build().id();
         let voters = world.servers().into_iter().collect();
-        let known = Known { voters, lost: BTreeSet::new(), unsure: false, replacing: 0 };
+        let view = MembershipView { voters, lost: BTreeSet::new(), unsure: false, replacing: 0 };
         let number = ClientId::try_from(world.clients().len()).unwrap_or(ClientId::MAX - 1) + 1;
-        Self { world: world.clone(), machine, number, turn: Arc::default(), known: Arc::new(Mutex::new(known)) }
+        Self { world: world.clone(), machine, number, turn: Arc::default(), view: Arc::new(Mutex::new(view)) }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn view(&self) -> MutexGuard<'_, MembershipView> {
+        self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the voters with intact disks and the number of all voters, unless a change has an
@@ -85,15 +85,15 @@ impl Operator {
             let newest = history.voters.iter().max_by_key(|voters| voters.index);
             newest.is_some_and(|voters| voters.groups.len() > 1)
         };
-        let known = self.known();
-        let settled = !known.unsure && self.turn.try_lock().is_ok() && !self.world.recorder().read(half_done);
-        settled.then(|| (known.voters.difference(&known.lost).copied().collect(), known.voters.len()))
+        let view = self.view();
+        let settled = !view.unsure && self.turn.try_lock().is_ok() && !self.world.recorder().read(half_done);
+        settled.then(|| (view.voters.difference(&view.lost).copied().collect(), view.voters.len()))
     }
 
     /// Returns true if no server is left to replace.
     #[must_use]
     pub fn replaced_all(&self) -> bool {
-        self.known().replacing == 0
+        self.view().replacing == 0
     }
 
     /// Marks a disk as lost, if the cluster can tolerate that. Refuses during a change, since the
@@ -101,12 +101,12 @@ impl Operator {
     #[must_use]
     pub fn may_lose(&self, id: u64) -> bool {
         let Ok(_turn) = self.turn.try_lock() else { return false };
-        let mut known = self.known();
-        let mut lost = known.lost.clone();
+        let mut view = self.view();
+        let mut lost = view.lost.clone();
         let new = lost.insert(id);
-        let may = new && !known.unsure && known.can_bear(&known.voters, &lost);
+        let may = new && !view.unsure && view.can_bear(&view.voters, &lost);
         if may {
-            known.lost = lost;
+            view.lost = lost;
         }
         may
     }
@@ -137,9 +137,9 @@ impl Operator {
     pub async fn members(&self) -> Option<Members> {
         let read = self.with_client(|client| async move { client.cluster().members().await }).await;
         let members = read.ok()?.ok()?;
-        let mut known = self.known();
-        known.voters = members.members.iter().filter(|member| member.voter).map(|member| member.id).collect();
-        known.unsure = false;
+        let mut view = self.view();
+        view.voters = members.members.iter().filter(|member| member.voter).map(|member| member.id).collect();
+        view.unsure = false;
         Some(members)
     }
 
@@ -149,7 +149,7 @@ impl Operator {
         F: Future<Output = Result<(), Error>> + Send + 'static,
     {
         let call = self.world.recorder().call(self.number, Action::Admin { what });
-        self.known().unsure = true;
+        self.view().unsure = true;
         let done = self.with_client(work).await;
         let (ended, ok) = match done {
             Ok(Ok(())) => (Ended::Ok(Answer::Done), true),
@@ -249,11 +249,11 @@ impl Operator {
             return false;
         }
         let bears = {
-            let known = self.known();
-            let mut voters = known.voters.clone();
+            let view = self.view();
+            let mut voters = view.voters.clone();
             let votes = voters.remove(&id);
             // A learner may leave at any time.
-            !votes || (voters.len() >= VOTERS_MIN && known.can_bear(&voters, &known.lost))
+            !votes || (voters.len() >= VOTERS_MIN && view.can_bear(&voters, &view.lost))
         };
         bears && self.bring(None, Some(id), false).await && self.farewell(id).await
     }
@@ -266,10 +266,10 @@ impl Operator {
             return false;
         }
         let bears = {
-            let known = self.known();
-            let mut voters = known.voters.clone();
+            let view = self.view();
+            let mut voters = view.voters.clone();
             voters.remove(&id);
-            known.can_bear(&voters, &known.lost)
+            view.can_bear(&voters, &view.lost)
         };
         if !bears {
             return false;
@@ -280,20 +280,20 @@ impl Operator {
 
     /// Replaces a server that lost its disk (see [`Operator::may_lose`]), however long that takes.
     pub async fn replace_lost(&self, id: u64) {
-        self.known().replacing += 1;
+        self.view().replacing += 1;
         self.world.retire(id);
         {
             let _turn = self.turn.lock().await;
             let newcomer = self.world.new_server();
             self.bring(Some((newcomer, true)), Some(id), true).await;
         }
-        self.known().replacing -= 1;
+        self.view().replacing -= 1;
     }
 
     /// Notes that a server is about to lose data (see [`Operator::may_lose`]), and will return.
     /// [`Operator::await_return`] must follow.
     pub fn expect_return(&self) {
-        self.known().replacing += 1;
+        self.view().replacing += 1;
     }
 
     /// Empties the disk of each server that reports a quarantine, for as long as the world lasts.
@@ -319,17 +319,17 @@ impl Operator {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        let mut known = self.known();
+        let mut view = self.view();
         if !self.world.is_retired(id) {
-            known.lost.remove(&id);
+            view.lost.remove(&id);
         }
-        known.replacing -= 1;
+        view.replacing -= 1;
     }
 
     /// Switches off a server that has left.
     async fn farewell(&self, id: u64) -> bool {
         tokio::time::sleep(FAREWELL).await;
-        self.known().lost.insert(id);
+        self.view().lost.insert(id);
         self.world.retire(id);
         true
     }

@@ -14,19 +14,19 @@ pub struct Shrink<'a> {
     tried: u32,
     tries_max: u32,
     fails: &'a mut dyn FnMut(&Schedule) -> bool,
-    told: &'a mut dyn FnMut(u32, &Schedule),
+    on_progress: &'a mut dyn FnMut(u32, &Schedule),
 }
 
 impl<'a> Shrink<'a> {
-    /// Returns the smallest failing schedule found, and the number of candidates run. Calls `told`
+    /// Returns the smallest failing schedule found, and the number of candidates run. Calls `on_progress`
     /// for each improvement.
     pub fn run(
         failing: Schedule,
         tries_max: u32,
         fails: &'a mut dyn FnMut(&Schedule) -> bool,
-        told: &'a mut dyn FnMut(u32, &Schedule),
+        on_progress: &'a mut dyn FnMut(u32, &Schedule),
     ) -> (Schedule, u32) {
-        let mut shrink = Shrink { best: failing, tried: 0, tries_max, fails, told };
+        let mut shrink = Shrink { best: failing, tried: 0, tries_max, fails, on_progress };
         loop {
             let before = shrink.best.clone();
             shrink.seconds();
@@ -48,7 +48,7 @@ impl<'a> Shrink<'a> {
         let fails = (self.fails)(&candidate);
         if fails {
             self.best = candidate;
-            (self.told)(self.tried, &self.best);
+            (self.on_progress)(self.tried, &self.best);
         }
         fails
     }

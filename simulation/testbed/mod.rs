@@ -12,6 +12,6 @@ pub use real::{JoinHandle, Processes, Testbed};
 pub use simulated::{JoinHandle, Testbed};
 
 #[cfg(not(madsim))]
-pub(crate) use real::{abandon, forgettable, looked_at, marked};
+pub(crate) use real::{abandon, forgettable, marked, record_last_renewal};
 #[cfg(madsim)]
-pub(crate) use simulated::{abandon, forgettable, looked_at, marked};
+pub(crate) use simulated::{abandon, forgettable, marked, record_last_renewal};

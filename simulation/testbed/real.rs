@@ -142,7 +142,7 @@ pub(crate) fn forgettable(testbed: &Testbed, revision: u64) -> u64 {
 ///
 /// The recorded lease is the client's, shortened by its allowance for drift. After it, the client
 /// closes the session itself, which looks like an expiry from outside.
-pub(crate) fn looked_at(recorder: &Recorder, session: &Session) {
+pub(crate) fn record_last_renewal(recorder: &Recorder, session: &Session) {
     let now = Duration::from_nanos(recorder.now());
     let left = session.remaining();
     if left.is_zero() {

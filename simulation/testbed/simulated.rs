@@ -19,7 +19,7 @@ pub(crate) fn forgettable(_: &Testbed, revision: u64) -> u64 {
 }
 
 /// Does nothing, since the client's hooks report renewals.
-pub(crate) fn looked_at(_: &Recorder, _: &Session) {}
+pub(crate) fn record_last_renewal(_: &Recorder, _: &Session) {}
 
 /// Returns the lock unchanged, since the log reports its mode.
 pub(crate) fn marked(lock: Lock, _: Mode) -> Lock {

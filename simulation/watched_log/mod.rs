@@ -67,7 +67,7 @@ struct Queues {
 /// The log as entries, numbered by revisions.
 #[must_use]
 pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
-    let known = Known::of(calls);
+    let known = CallEvidence::of(calls);
     let mut queues = Queues::default();
     let entries = told.iter().map(|(revision, (at, changes))| (*revision, queues.entry(*at, changes, &known)));
     let blank = Entry { advanced: vec![BLANK], ..Entry::default() };
@@ -75,7 +75,7 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
 }
 
 /// The calls' evidence about the ends of sessions and claims.
-struct Known {
+struct CallEvidence {
     /// Sessions that a client may have closed, each with that call's start.
     closed: BTreeMap<u64, Time>,
     /// Tokens that a client may have released, each with that call's start.
@@ -85,7 +85,7 @@ struct Known {
     held: BTreeSet<u64>,
 }
 
-impl Known {
+impl CallEvidence {
     fn of(calls: &[Call]) -> Self {
         let mut known = Self { closed: BTreeMap::new(), released: BTreeMap::new(), held: BTreeSet::new() };
         let first = |times: &mut BTreeMap<u64, Time>, of: u64, start: Time| {
@@ -119,7 +119,7 @@ impl Known {
 
 impl Queues {
     /// Builds the entry for these changes, which a watcher received at this time.
-    fn entry(&mut self, at: Time, changes: &[Change], known: &Known) -> Entry {
+    fn entry(&mut self, at: Time, changes: &[Change], known: &CallEvidence) -> Entry {
         let mut entry = Entry::default();
         let mut touched = BTreeSet::new();
         let mut expired = BTreeSet::new();
@@ -201,7 +201,7 @@ fn session_of(key: &str) -> Option<u64> {
 /// Checks that each description of a lock shows its queue at the named revision.
 #[must_use]
 pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
-    let known = Known::of(&[]);
+    let known = CallEvidence::of(&[]);
     let mut asked: Vec<(u64, &Call)> = calls
         .iter()
         .filter_map(|call| match &call.ended {

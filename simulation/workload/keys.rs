@@ -176,13 +176,13 @@ pub(super) async fn compactor(mut worker: Worker) {
             continue;
         }
         let kv = worker.client().kv();
-        let asked = Attempts::new(0);
+        let attempts = Attempts::new(0);
         let done = worker
             .call(
                 Action::Compact { revision },
                 kv.compact(revision),
                 |_| Answer::Wrote { revision },
-                |error| ended::repeated(error, asked.all_answered()),
+                |error| ended::repeated(error, attempts.all_answered()),
             )
             .await;
         drop(done);

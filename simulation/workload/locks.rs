@@ -110,10 +110,10 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         suffix: String::new(),
         only_if_free,
     };
-    let asked = Attempts::new(subject);
+    let attempts = Attempts::new(subject);
     let token = |guard: &LockGuard| Answer::Token { token: guard.token() };
     if only_if_free {
-        let failed = |error: &_| ended::repeated(error, asked.all_answered());
+        let failed = |error: &_| ended::repeated(error, attempts.all_answered());
         return worker.call(action, lock.try_acquire(), token, failed).await.ok();
     }
     let bound = worker.time(20.0, 8_000.0);
@@ -127,7 +127,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         false => lock,
     };
     let failed = |error: &_| match error {
-        ringfence_client::Error::Refused { .. } => ended::repeated(error, asked.all_answered()),
+        ringfence_client::Error::Refused { .. } => ended::repeated(error, attempts.all_answered()),
         // A claim that was in the queue for a while had an effect, even in an outage.
         _ => Ended::Unknown,
     };
@@ -177,7 +177,7 @@ async fn hold(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard) {
 }
 
 fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
-    testbed::looked_at(worker.recorder(), guard.session());
+    testbed::record_last_renewal(worker.recorder(), guard.session());
     worker.recorder().belief(worker.me(), &wanted.lock, wanted.mode, guard.token(), || guard.is_valid())
 }
 
@@ -192,9 +192,9 @@ pub(super) async fn breaker(mut worker: Worker) {
         let Ok(Some(owner)) = locks.describe(&lock, 1).await.map(|queue| queue.owners.first().cloned()) else {
             continue;
         };
-        let (action, asked) =
+        let (action, attempts) =
             (Action::ForceRelease { lock: lock.clone(), token: owner.token }, Attempts::new(owner.token));
-        let failed = |error: &_| ended::pursued(error, asked.all_answered());
+        let failed = |error: &_| ended::pursued(error, attempts.all_answered());
         worker.call(action, locks.force_release(&lock, owner.token), |_| Answer::Done, failed).await.ok();
     }
 }
@@ -216,8 +216,8 @@ async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
         drop(worker.recorder().call(worker.me(), action));
         drop(guard);
     } else {
-        let asked = Attempts::new(session);
-        let failed = |error: &_| ended::pursued(error, asked.all_answered());
+        let attempts = Attempts::new(session);
+        let failed = |error: &_| ended::pursued(error, attempts.all_answered());
         worker.call(action, guard.release(), |()| Answer::Done, failed).await.ok();
     }
     true

@@ -34,7 +34,7 @@ pub(super) async fn reader(mut worker: Worker) {
 }
 
 /// The interval at which [`former_reader`] checks for a new leader.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout of one of its reads. A client that is cut off from the former leader must not keep
 /// waiting until that server learns of the change.
 const SOON: Duration = Duration::from_millis(300);
@@ -50,10 +50,10 @@ pub(super) async fn former_reader(mut worker: Worker) {
             for _ in 0..20 {
                 let client = worker.at(former).with_deadline(SOON);
                 read(&mut worker, &client, Read::Linearizable).await;
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -70,7 +70,7 @@ pub(super) async fn newcomer_reader(mut worker: Worker) {
             let client = worker.at(server).with_deadline(SOON);
             let min_revision = if worker.chance(0.5) { 0 } else { worker.seen() };
             read(&mut worker, &client, Read::Stale { min_revision }).await;
-            tokio::time::sleep(LOOK_EVERY / 4).await;
+            tokio::time::sleep(POLL_INTERVAL / 4).await;
         }
     }
 }

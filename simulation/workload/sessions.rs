@@ -33,12 +33,12 @@ pub(super) async fn mortal(mut worker: Worker) {
             let answer = |done: &ringfence_client::PutResult| Answer::Wrote { revision: done.revision };
             let put = kv.put_with(key, value, PutOptions::new().bind(&session));
             worker.call(action, put, answer, ended::write).await.ok();
-            testbed::looked_at(worker.recorder(), &session);
+            testbed::record_last_renewal(worker.recorder(), &session);
             worker.pause().await;
         }
         let life = worker.time(1.0, 5_000.0);
         worker.stop().sleep(life).await;
-        testbed::looked_at(worker.recorder(), &session);
+        testbed::record_last_renewal(worker.recorder(), &session);
         worker.end_session(session).await;
         worker.pause().await;
     }

@@ -51,13 +51,13 @@ enum Kind {
     Compactor,
     Breaker,
     #[cfg(madsim)]
-    Command(Commanding),
+    Command(SimulatedKind),
 }
 
 /// The kinds of work that only the simulated world has.
 #[cfg(madsim)]
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Commanding {
+enum SimulatedKind {
     Transactor,
     Claimer,
     Connected,
@@ -67,7 +67,7 @@ enum Commanding {
     RawWatcher,
     Archivist,
     Contender,
-    Looker,
+    Inspector,
     Expirer,
     ZooKeeperPipeliner,
     ZooKeeperLocker,
@@ -142,28 +142,32 @@ fn kinds(weights: &Weights) -> Vec<Kind> {
 
 #[cfg(madsim)]
 fn with_zookeeper(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    kinds.extend([Commanding::ZooKeeperPipeliner, Commanding::ZooKeeperLocker].map(Kind::Command).repeat(3));
-    kinds.push(Kind::Command(Commanding::Expirer));
+    kinds.extend([SimulatedKind::ZooKeeperPipeliner, SimulatedKind::ZooKeeperLocker].map(Kind::Command).repeat(3));
+    kinds.push(Kind::Command(SimulatedKind::Expirer));
     kinds
 }
 
 #[cfg(madsim)]
 fn with_redis(mut kinds: Vec<Kind>) -> Vec<Kind> {
     use super::redis::Recipe;
-    let lockers = [Recipe::String, Recipe::Hash, Recipe::Time].map(Commanding::RedisLocker);
-    let others = [Commanding::RedisRacer, Commanding::RedisRacer, Commanding::RedisSubscriber];
+    let lockers = [Recipe::String, Recipe::Hash, Recipe::Time].map(SimulatedKind::RedisLocker);
+    let others = [SimulatedKind::RedisRacer, SimulatedKind::RedisRacer, SimulatedKind::RedisSubscriber];
     kinds.extend(
-        [lockers, others].concat().repeat(3).into_iter().chain([Commanding::RedisPublisher]).map(Kind::Command),
+        [lockers, others].concat().repeat(3).into_iter().chain([SimulatedKind::RedisPublisher]).map(Kind::Command),
     );
     kinds
 }
 
 #[cfg(madsim)]
 fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    let pairs =
-        [Commanding::SetLocker, Commanding::PatientSetLocker, Commanding::SetResumer, Commanding::RankedCandidate];
-    let contestants = (1..=4).map(|priority| Commanding::Contestant { priority });
-    let others = [Commanding::RankedCandidate, Commanding::HungHolder];
+    let pairs = [
+        SimulatedKind::SetLocker,
+        SimulatedKind::PatientSetLocker,
+        SimulatedKind::SetResumer,
+        SimulatedKind::RankedCandidate,
+    ];
+    let contestants = (1..=4).map(|priority| SimulatedKind::Contestant { priority });
+    let others = [SimulatedKind::RankedCandidate, SimulatedKind::HungHolder];
     kinds.extend(pairs.repeat(2).into_iter().chain(contestants).chain(others).map(Kind::Command));
     kinds
 }
@@ -171,8 +175,8 @@ fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
 #[cfg(madsim)]
 fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
     // A full state renumbers the writes behind a refused one, so that their order isn't known.
-    kinds.retain(|kind| *kind != Kind::Command(Commanding::Connected));
-    kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(Commanding::Moment(kind))));
+    kinds.retain(|kind| *kind != Kind::Command(SimulatedKind::Connected));
+    kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(SimulatedKind::Moment(kind))));
     kinds
 }
 
@@ -180,10 +184,10 @@ fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
 #[cfg(madsim)]
 fn technique(kind: Kind) -> Option<Technique> {
     match kind {
-        Kind::Command(Commanding::Repeater) => Some(Technique::Repeater),
-        Kind::Command(Commanding::Intruder) => Some(Technique::Intruder),
-        Kind::Command(Commanding::Listener) => Some(Technique::Proclaims),
-        Kind::Command(Commanding::Moment(kind)) => Some(kind.technique()),
+        Kind::Command(SimulatedKind::Repeater) => Some(Technique::Repeater),
+        Kind::Command(SimulatedKind::Intruder) => Some(Technique::Intruder),
+        Kind::Command(SimulatedKind::Listener) => Some(Technique::Proclaims),
+        Kind::Command(SimulatedKind::Moment(kind)) => Some(kind.technique()),
         _ => None,
     }
 }
@@ -192,19 +196,19 @@ fn technique(kind: Kind) -> Option<Technique> {
 fn commands(weights: &Weights) -> [(Kind, u64); 13] {
     let commands = &weights.commands;
     [
-        (Commanding::Transactor, commands.transactors),
-        (Commanding::Claimer, commands.claimers),
-        (Commanding::Connected, commands.connected),
-        (Commanding::Ruler, commands.ruled.min(1)),
-        (Commanding::Ruled, commands.ruled),
-        (Commanding::Operator, commands.operators),
-        (Commanding::RawWatcher, commands.raw_watchers),
-        (Commanding::Archivist, commands.archivists),
-        (Commanding::Contender, commands.contenders),
-        (Commanding::Looker, commands.lookers),
-        (Commanding::Repeater, commands.ruled.min(1)),
-        (Commanding::Intruder, commands.ruled.min(1)),
-        (Commanding::Listener, commands.contenders.min(2)),
+        (SimulatedKind::Transactor, commands.transactors),
+        (SimulatedKind::Claimer, commands.claimers),
+        (SimulatedKind::Connected, commands.connected),
+        (SimulatedKind::Ruler, commands.ruled.min(1)),
+        (SimulatedKind::Ruled, commands.ruled),
+        (SimulatedKind::Operator, commands.operators),
+        (SimulatedKind::RawWatcher, commands.raw_watchers),
+        (SimulatedKind::Archivist, commands.archivists),
+        (SimulatedKind::Contender, commands.contenders),
+        (SimulatedKind::Inspector, commands.lookers),
+        (SimulatedKind::Repeater, commands.ruled.min(1)),
+        (SimulatedKind::Intruder, commands.ruled.min(1)),
+        (SimulatedKind::Listener, commands.contenders.min(2)),
     ]
     .map(|(kind, number)| (Kind::Command(kind), number))
 }
@@ -256,7 +260,7 @@ async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
         Kind::Watcher => work(kind, worker).await,
         // These work through the calm period.
         #[cfg(madsim)]
-        Kind::Command(Commanding::PatientSetLocker | Commanding::Contestant { .. }) => {
+        Kind::Command(SimulatedKind::PatientSetLocker | SimulatedKind::Contestant { .. }) => {
             let _enduring = Counted::new(&common.enduring);
             work(kind, worker).await;
         }
@@ -284,39 +288,39 @@ fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> 
 }
 
 #[cfg(madsim)]
-fn command(kind: Commanding, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     use super::{
         commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions, users},
         coordination, redis,
     };
     match kind {
-        Commanding::Transactor => Box::pin(transactions::transactor(worker)),
-        Commanding::Claimer => Box::pin(claims::claimer(worker)),
-        Commanding::Connected => Box::pin(connections::connected(worker)),
-        Commanding::Ruler => Box::pin(rules::ruler(worker)),
-        Commanding::Ruled => Box::pin(rules::ruled(worker)),
-        Commanding::Operator => Box::pin(settings::operator(worker)),
-        Commanding::RawWatcher => Box::pin(raw_watches::raw_watcher(worker)),
-        Commanding::Archivist => Box::pin(backups::archivist(worker)),
-        Commanding::Contender => Box::pin(super::plain::contender(worker)),
-        Commanding::Looker => Box::pin(super::plain::looker(worker)),
-        Commanding::Expirer => Box::pin(ends::expirer(worker)),
-        Commanding::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
-        Commanding::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
-        Commanding::RedisLocker(recipe) => Box::pin(redis::locker(worker, recipe)),
-        Commanding::RedisRacer => Box::pin(redis::racer(worker)),
-        Commanding::RedisPublisher => Box::pin(redis::publisher(worker)),
-        Commanding::RedisSubscriber => Box::pin(redis::subscriber(worker)),
-        Commanding::SetLocker => Box::pin(coordination::set_locker(worker)),
-        Commanding::PatientSetLocker => Box::pin(coordination::patient_set_locker(worker)),
-        Commanding::SetResumer => Box::pin(coordination::set_resumer(worker)),
-        Commanding::RankedCandidate => Box::pin(coordination::ranked_candidate(worker)),
-        Commanding::Contestant { priority } => Box::pin(coordination::contestant(worker, priority)),
-        Commanding::HungHolder => Box::pin(coordination::hung_holder(worker)),
-        Commanding::Repeater => Box::pin(users::repeater(worker)),
-        Commanding::Intruder => Box::pin(users::intruder(worker)),
-        Commanding::Listener => Box::pin(super::plain::listener(worker)),
-        Commanding::Moment(kind) => super::moments::work(kind, worker),
+        SimulatedKind::Transactor => Box::pin(transactions::transactor(worker)),
+        SimulatedKind::Claimer => Box::pin(claims::claimer(worker)),
+        SimulatedKind::Connected => Box::pin(connections::connected(worker)),
+        SimulatedKind::Ruler => Box::pin(rules::ruler(worker)),
+        SimulatedKind::Ruled => Box::pin(rules::ruled(worker)),
+        SimulatedKind::Operator => Box::pin(settings::operator(worker)),
+        SimulatedKind::RawWatcher => Box::pin(raw_watches::raw_watcher(worker)),
+        SimulatedKind::Archivist => Box::pin(backups::archivist(worker)),
+        SimulatedKind::Contender => Box::pin(super::plain::contender(worker)),
+        SimulatedKind::Inspector => Box::pin(super::plain::inspector(worker)),
+        SimulatedKind::Expirer => Box::pin(ends::expirer(worker)),
+        SimulatedKind::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
+        SimulatedKind::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
+        SimulatedKind::RedisLocker(recipe) => Box::pin(redis::locker(worker, recipe)),
+        SimulatedKind::RedisRacer => Box::pin(redis::racer(worker)),
+        SimulatedKind::RedisPublisher => Box::pin(redis::publisher(worker)),
+        SimulatedKind::RedisSubscriber => Box::pin(redis::subscriber(worker)),
+        SimulatedKind::SetLocker => Box::pin(coordination::set_locker(worker)),
+        SimulatedKind::PatientSetLocker => Box::pin(coordination::patient_set_locker(worker)),
+        SimulatedKind::SetResumer => Box::pin(coordination::set_resumer(worker)),
+        SimulatedKind::RankedCandidate => Box::pin(coordination::ranked_candidate(worker)),
+        SimulatedKind::Contestant { priority } => Box::pin(coordination::contestant(worker, priority)),
+        SimulatedKind::HungHolder => Box::pin(coordination::hung_holder(worker)),
+        SimulatedKind::Repeater => Box::pin(users::repeater(worker)),
+        SimulatedKind::Intruder => Box::pin(users::intruder(worker)),
+        SimulatedKind::Listener => Box::pin(super::plain::listener(worker)),
+        SimulatedKind::Moment(kind) => super::moments::work(kind, worker),
     }
 }
 

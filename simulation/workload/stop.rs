@@ -20,7 +20,7 @@ pub struct Stop {
 #[derive(Debug, Default)]
 struct Inner {
     stopped: AtomicBool,
-    told: Notify,
+    notify: Notify,
 }
 
 impl Stop {
@@ -32,7 +32,7 @@ impl Stop {
     /// Raises the signal.
     pub fn stop(&self) {
         self.inner.stopped.store(true, Ordering::Relaxed);
-        self.inner.told.notify_waiters();
+        self.inner.notify.notify_waiters();
     }
 
     /// Returns true if the signal was raised.
@@ -44,13 +44,13 @@ impl Stop {
     /// Waits for the signal.
     pub async fn wait(&self) {
         loop {
-            let told = self.inner.told.notified();
-            tokio::pin!(told);
-            told.as_mut().enable();
+            let notify = self.inner.notify.notified();
+            tokio::pin!(notify);
+            notify.as_mut().enable();
             if self.stopped() {
                 return;
             }
-            told.await;
+            notify.await;
         }
     }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::history::{OpenWatch, Seen, Told, Version};
 
 pub(super) async fn watcher(mut worker: Worker) {
-    let mut resume: Option<Wish> = None;
+    let mut resume: Option<WatchPlan> = None;
     // After this many watches, the worker opens one that stays.
     let mut before_the_last = worker.chance(0.4).then(|| draw::count(&mut worker.rng, 1, 6));
     while !worker.stopped() {
@@ -28,7 +28,7 @@ pub(super) async fn watcher(mut worker: Worker) {
         let next = watch(&mut worker, &wish, enduring, slow_ms).await;
         // Resume the dropped watch where it was.
         if next > 0 && worker.chance(0.7) {
-            resume = Some(Wish { from: next, snapshot: false, ..wish });
+            resume = Some(WatchPlan { from: next, snapshot: false, ..wish });
         }
         let pause = worker.time(1.0, 3_000.0);
         worker.stop().sleep(pause).await;
@@ -37,14 +37,14 @@ pub(super) async fn watcher(mut worker: Worker) {
 
 /// The options of a watch.
 #[derive(Clone, Debug)]
-struct Wish {
+struct WatchPlan {
     prefix: String,
     from: u64,
     snapshot: bool,
     progress: Option<Duration>,
 }
 
-fn wish(worker: &mut Worker) -> Wish {
+fn wish(worker: &mut Worker) -> WatchPlan {
     let prefix = match worker.below(6) {
         0 => worker.key(),
         1 => String::new(),
@@ -62,12 +62,12 @@ fn wish(worker: &mut Worker) -> Wish {
         _ => (seen + draw::count(&mut worker.rng, 1, 30), false),
     };
     let progress = worker.chance(0.6).then(|| worker.time(100.0, 3_000.0));
-    Wish { prefix, from, snapshot, progress }
+    WatchPlan { prefix, from, snapshot, progress }
 }
 
 /// Watches for a while, or to the end. Returns the revision at which to resume, or 0 if that is
 /// unknown.
-async fn watch(worker: &mut Worker, wish: &Wish, enduring: bool, slow_ms: f64) -> u64 {
+async fn watch(worker: &mut Worker, wish: &WatchPlan, enduring: bool, slow_ms: f64) -> u64 {
     let mut options = WatchOptions::prefix(&wish.prefix);
     if wish.from > 0 {
         options = options.from_revision(wish.from);

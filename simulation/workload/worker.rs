@@ -227,7 +227,7 @@ impl Worker {
     pub(super) async fn open_session(&mut self) -> Option<Session> {
         let ttl = self.ttl();
         let client = self.client();
-        let asked = Attempts::new(0);
+        let attempts = Attempts::new(0);
         let open = client.open_session(SessionOptions::new().ttl(ttl));
         let action = Action::OpenSession { ttl_ms: ttl.as_millis() as u64 };
         let opened = self
@@ -236,11 +236,11 @@ impl Worker {
                 open,
                 |session| Answer::Session { id: session.id() },
                 // An unanswered attempt may have opened a session.
-                |error| ended::pursued(error, asked.all_answered()),
+                |error| ended::pursued(error, attempts.all_answered()),
             )
             .await;
         let session = opened.ok()?;
-        testbed::looked_at(self.recorder(), &session);
+        testbed::record_last_renewal(self.recorder(), &session);
         Some(session)
     }
 
@@ -256,9 +256,14 @@ impl Worker {
             drop(self.recorder().call(self.me(), action));
             drop(session);
         } else {
-            let asked = Attempts::new(id);
+            let attempts = Attempts::new(id);
             let closed = self
-                .call(action, session.close(), |()| Answer::Done, |error| ended::pursued(error, asked.all_answered()))
+                .call(
+                    action,
+                    session.close(),
+                    |()| Answer::Done,
+                    |error| ended::pursued(error, attempts.all_answered()),
+                )
                 .await;
             drop(closed);
         }

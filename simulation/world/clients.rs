@@ -7,9 +7,9 @@ use ringfence_client::{Client, MemberStatus};
 use super::addresses::{CLIENT_PORT, address};
 
 /// The interval between two polls.
-const POLL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The timeout of a wait, in simulated time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a server's client URL.
 #[must_use]
@@ -32,29 +32,29 @@ pub fn client(servers: &[u64], deadline: Duration) -> Result<Client, String> {
 /// # Errors
 /// The server doesn't answer.
 pub async fn status(id: u64) -> Result<MemberStatus, String> {
-    let asked = client(&[id], Duration::from_secs(2))?.cluster().status(true).await;
-    let status = asked.map_err(|error| error.to_string())?;
+    let reply = client(&[id], Duration::from_secs(2))?.cluster().status(true).await;
+    let status = reply.map_err(|error| error.to_string())?;
     status.members.into_iter().next().ok_or_else(|| "a status without a member".to_owned())
 }
 
-/// Polls until `look` succeeds.
+/// Polls until `poll` succeeds.
 ///
 /// # Errors
 /// After a minute of simulated time, with the last error.
-pub async fn until<T, F>(what: &str, mut look: impl FnMut() -> F) -> Result<T, String>
+pub async fn until<T, F>(what: &str, mut poll: impl FnMut() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, String>>,
 {
     let time = madsim::time::TimeHandle::current();
     let begun = time.elapsed();
     loop {
-        let last = match look().await {
+        let last = match poll().await {
             Ok(found) => return Ok(found),
             Err(last) => last,
         };
-        if time.elapsed() - begun > PATIENCE {
-            return Err(format!("waited {PATIENCE:?} for {what}; the last look said: {last}"));
+        if time.elapsed() - begun > TIMEOUT {
+            return Err(format!("waited {TIMEOUT:?} for {what}; the last look said: {last}"));
         }
-        madsim::time::sleep(POLL).await;
+        madsim::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -8,7 +8,7 @@ use ringfence_probes::{Bug, bugs};
 use crate::{history::Entry, report::words};
 
 /// Maximum number of differences reported.
-const TOLD_MAX: usize = 6;
+const LINES_MAX: usize = 6;
 
 /// Lists the differences between two servers' states, one on each line.
 pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
@@ -18,7 +18,7 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
     let (here, there) = (parts(state), parts(other_state));
     bugs::switch(made);
     let all: BTreeMap<&String, ()> = here.keys().chain(there.keys()).map(|part| (part, ())).collect();
-    let mut told: Vec<String> = all
+    let mut lines: Vec<String> = all
         .into_keys()
         .filter(|part| here.get(*part) != there.get(*part))
         .map(|part| {
@@ -27,12 +27,12 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
             format!("{part}: {} on server {one}, {} on server {other}", has(&here), has(&there))
         })
         .collect();
-    if told.len() > TOLD_MAX {
-        let more = told.len() - TOLD_MAX;
-        told.truncate(TOLD_MAX);
-        told.push(format!("and {more} more"));
+    if lines.len() > LINES_MAX {
+        let more = lines.len() - LINES_MAX;
+        lines.truncate(LINES_MAX);
+        lines.push(format!("and {more} more"));
     }
-    told
+    lines
 }
 
 /// Lists the differences in an entry's effects on two servers whose states are equal after it:
@@ -51,17 +51,17 @@ pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entr
         ]
     };
     let pairs = parts(here).into_iter().zip(parts(there)).filter(|(here, there)| here != there);
-    let mut told: Vec<String> = pairs
+    let mut lines: Vec<String> = pairs
         .map(|((part, here), (_, there))| {
             format!("{part}, in order: {here} on server {one}; {there} on server {other}")
         })
         .collect();
-    if told.is_empty() {
-        told.push(
+    if lines.is_empty() {
+        lines.push(
             "no key, session or lock differs: an entry was applied twice or left out, or was another one".to_owned(),
         );
     }
-    told
+    lines
 }
 
 /// Splits a state into named parts, each with its contents as text.

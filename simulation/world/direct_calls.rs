@@ -11,7 +11,7 @@ use ringfence_service::Service;
 use super::{Machine, Setup, World};
 
 /// Maximum latency of a message to or from a server.
-const WAY_MAX: Duration = Duration::from_millis(4);
+const LATENCY_MAX: Duration = Duration::from_millis(4);
 
 /// The reason for a missing answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,10 +40,10 @@ impl World {
         let call = || {
             let (world, question) = (self.clone(), question.clone());
             async move {
-                sleep(WAY_MAX.mul_f64(random())).await;
+                sleep(LATENCY_MAX.mul_f64(random())).await;
                 let (machine, service) = world.service(server).ok_or(Unanswered::NotDone)?;
                 let answer = machine.spawn(question(service)).await.map_err(|_| Unanswered::Unknown);
-                sleep(WAY_MAX.mul_f64(random())).await;
+                sleep(LATENCY_MAX.mul_f64(random())).await;
                 answer
             }
         };
@@ -59,13 +59,13 @@ impl World {
     }
 
     /// Registers a server that has begun to serve.
-    pub(super) fn serves(&self, id: u64, server: &Server, level: u32) {
+    pub(super) fn register_serving(&self, id: u64, server: &Server, level: u32) {
         let mut inner = self.inner();
-        if let Some(machinery) = inner.servers.get_mut(&id) {
-            machinery.node = Some(server.node().clone());
-            machinery.replica = Some(server.replica().clone());
-            let is_new_enough = level >= LEVEL_ETCD && machinery.setup == Setup::Member;
-            machinery.service = is_new_enough.then(|| server.service().clone());
+        if let Some(machine) = inner.servers.get_mut(&id) {
+            machine.node = Some(server.node().clone());
+            machine.replica = Some(server.replica().clone());
+            let is_new_enough = level >= LEVEL_ETCD && machine.setup == Setup::Member;
+            machine.service = is_new_enough.then(|| server.service().clone());
         }
     }
 }

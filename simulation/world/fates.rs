@@ -15,7 +15,7 @@ use ringfence_probes::hooks::{Fate, Message, Transit};
 use crate::history::Machine;
 
 /// The latency of a segment in microseconds, the same as that of messages.
-const USUAL_US: std::ops::Range<u64> = 1_000..10_000;
+const LATENCY_US: std::ops::Range<u64> = 1_000..10_000;
 /// Connections break this many times less often than messages get lost, since a break affects many
 /// calls.
 const RARER: f64 = 4.0;
@@ -177,7 +177,7 @@ impl Net {
             return Transit::Stalls;
         }
         let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
-        let late = Duration::from_micros(self.chance.random_range(USUAL_US)) + slow;
+        let late = Duration::from_micros(self.chance.random_range(LATENCY_US)) + slow;
         for disturbance in &self.disturbances {
             let meant = [from, to].contains(&Machine::Server(disturbance.server));
             if !meant || !self.chance.random_bool(disturbance.share) {

@@ -11,7 +11,7 @@ use super::World;
 use crate::history::Health;
 
 /// The checker `agreement` allows for this interval.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 impl World {
     /// Records a server's condition for as long as it runs.
@@ -28,7 +28,7 @@ impl World {
                 follows_foreign: server.node().leadership().leader.filter(|leader| *leader != id && self.is_twin(id)),
                 ..Health::default()
             });
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
         }
     }
 

@@ -35,7 +35,7 @@ impl hooks::World for WorldHooks {
         let Some(world) = self.world() else { return };
         let Some(Machine::Server(id)) = here() else { return };
         if happening != Happening::WaitBegun || world.leader() != Some(id) {
-            world.tell(id, happening);
+            world.emit(id, happening);
         }
     }
 
@@ -89,7 +89,7 @@ impl hooks::World for WorldHooks {
     fn unanswered(&self, session: u64) {
         let Some(world) = self.world() else { return };
         world.recorder().lost_answer(session);
-        world.tell_of_leader(Happening::AnswerLost);
+        world.emit_on_leader(Happening::AnswerLost);
     }
 
     fn drift_ppm(&self) -> i64 {
@@ -128,14 +128,14 @@ impl hooks::World for WorldHooks {
 
 impl World {
     /// Reports a client's event as one of the leader, if there is a leader.
-    pub(crate) fn tell_of_leader(&self, happening: Happening) {
+    pub(crate) fn emit_on_leader(&self, happening: Happening) {
         if let Some(leader) = self.leader() {
-            self.tell(leader, happening);
+            self.emit(leader, happening);
         }
     }
 
     /// Reports an event on a server.
-    pub(crate) fn tell(&self, id: u64, happening: Happening) {
+    pub(crate) fn emit(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
         let mut inner = self.inner();
         *inner.happened.entry(happening).or_default() += 1;

@@ -16,9 +16,9 @@ use tracing::info;
 use super::{
     Machine, Setup, World,
     addresses::{CLIENT_PORT, PEER_PORT, address, ip, member, redis_address, zookeeper_address},
-    observer::{Follower, Unrecorded},
+    observer::{ReplicaObserver, Unrecorded},
     setup::RESTORED,
-    state::Machinery,
+    state::ServerMachine,
 };
 use crate::{
     history::{self, Condition},
@@ -32,7 +32,7 @@ impl World {
         self.add_machine(Machine::Server(id), format!("server {id}"), ip(id));
         // New machines get the newest version.
         let level = self.newest_level();
-        let server = Machinery {
+        let server = ServerMachine {
             disk,
             life: 0,
             up: false,
@@ -347,7 +347,7 @@ impl World {
         }
     }
 
-    fn settings(&self, id: u64, server: &Machinery) -> Settings {
+    fn settings(&self, id: u64, server: &ServerMachine) -> Settings {
         let plan = self.plan();
         let place = match &self.shared.directory {
             Some(directory) => DataPlace::Directory(directory.path().join(format!("server-{id}"))),
@@ -377,15 +377,17 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);
     replica.observe(match is_foreign {
         true => Arc::new(Unrecorded),
-        false => Arc::new(Follower { world: world.clone(), server: id, life, replica: Arc::downgrade(&replica) }),
+        false => {
+            Arc::new(ReplicaObserver { world: world.clone(), server: id, life, replica: Arc::downgrade(&replica) })
+        }
     });
     let level = settings.node.level;
     let server = match Server::start_with(replica, settings).await {
         Ok(server) => server,
-        Err(error) => return world.ended_by_itself(id, Some(format!("it doesn't start: {error}"))),
+        Err(error) => return world.exited(id, Some(format!("it doesn't start: {error}"))),
     };
-    world.serves(id, &server, level);
-    world.accepted_disk(id);
+    world.register_serving(id, &server, level);
+    world.record_accepted_disk(id);
     let stopping = async {
         match stop.await {
             Ok(done) => done,
@@ -394,11 +396,11 @@ async fn live(world: World, id: u64, life: u32, settings: Settings, stop: onesho
     };
     tokio::select! {
         biased;
-        failure = server.failed() => world.ended_by_itself(id, Some(failure.message)),
+        failure = server.failed() => world.exited(id, Some(failure.message)),
         done = stopping => {
             world.record_unready(id);
             server.stop().await;
-            world.ended_by_itself(id, None);
+            world.exited(id, None);
             let _ = done.send(());
         }
         () = watch_leadership(&world, id, &server), if !is_foreign => {}
@@ -422,7 +424,7 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
                 newer
             };
             if newer {
-                world.tell(id, Happening::Led);
+                world.emit(id, Happening::Led);
             }
         }
         let now = server.node().leadership_changed(&seen).await;
@@ -435,7 +437,7 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
 
 impl World {
     /// Handles a process that exited while its machine stays on, so that unsynced writes survive.
-    fn ended_by_itself(&self, id: u64, failure: Option<String>) {
+    fn exited(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {
             let excused =

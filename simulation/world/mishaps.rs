@@ -6,9 +6,9 @@ use ringfence_core::{Caller, Command, Entry, Op, Put, Request, State, Txn, acces
 use ringfence_probes::effects;
 use ringfence_raft::MemoryDisk;
 
-use super::{Kept, Setup, World, state::Machinery};
+use super::{Kept, Setup, World, state::ServerMachine};
 
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
     /// Ends a server's process. Its next life has this configuration.
@@ -49,7 +49,7 @@ impl World {
         let mut was_founded = false;
         while !gives_up() && !self.is_retired(id) {
             self.boot(id);
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let replica = self.inner().servers.get(&id).and_then(|server| server.replica.clone());
             let is_founded = replica.is_some_and(|replica| replica.instance() != 0);
             if is_founded && was_founded {
@@ -95,7 +95,7 @@ impl World {
 
     /// Judges a server that has started from a damaged disk. Unless it waits for readmission, the
     /// checkers hold it to all that it has promised.
-    pub(super) fn accepted_disk(&self, id: u64) {
+    pub(super) fn record_accepted_disk(&self, id: u64) {
         let was_damaged = self.inner().servers.get_mut(&id).is_some_and(|server| std::mem::take(&mut server.damaged));
         match was_damaged {
             true if self.takes_part(id) => self.record_log(id),
@@ -122,7 +122,8 @@ impl World {
 
     /// Makes the change that [`World::misapply`] has asked for.
     pub(super) fn misapply_if_due(&self, id: u64) {
-        let due = |server: &mut Machinery| server.replica.clone().filter(|_| std::mem::take(&mut server.misapplies));
+        let due =
+            |server: &mut ServerMachine| server.replica.clone().filter(|_| std::mem::take(&mut server.misapplies));
         let Some(replica) = self.inner().servers.get_mut(&id).and_then(due) else { return };
         self.recorder().break_assumptions();
         let (index, mut state) = replica.state();

@@ -58,7 +58,7 @@ pub use setup::Setup;
 pub use state::{DRIFT_ALLOWANCE_PPM, World, here};
 
 /// The interval at which the logs on the disks are sampled.
-const LOGS_EVERY: Duration = Duration::from_secs(5);
+const LOG_SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
 impl World {
     /// Starts all servers of the first cluster. Must run inside madsim's runtime.
@@ -76,7 +76,7 @@ impl World {
         let sampler = world.clone();
         tokio::spawn(async move {
             loop {
-                tokio::time::sleep(LOGS_EVERY).await;
+                tokio::time::sleep(LOG_SAMPLE_INTERVAL).await;
                 sampler.record_logs();
             }
         });

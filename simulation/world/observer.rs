@@ -21,7 +21,7 @@ use crate::history::{Applied, Entry, Mode, Version};
 const NEAR_END_MS: u64 = 300;
 
 /// Follows one replica in one life of its server.
-pub(super) struct Follower {
+pub(super) struct ReplicaObserver {
     pub(super) world: World,
     pub(super) server: u64,
     pub(super) life: u32,
@@ -29,7 +29,7 @@ pub(super) struct Follower {
     pub(super) replica: Weak<Replica>,
 }
 
-impl Follower {
+impl ReplicaObserver {
     /// Records that the replica reached this state by applying this entry or, without an outcome,
     /// by installing a snapshot. Returns the state's statistics.
     fn reached(&self, index: u64, state: &State, outcome: Option<&Outcome>) -> StatsAnswer {
@@ -59,7 +59,7 @@ impl Follower {
     }
 }
 
-impl Observer for Follower {
+impl Observer for ReplicaObserver {
     fn applied(&self, index: u64, outcome: &Outcome) {
         let effects = effects::take();
         let voters = voters::take();
@@ -83,10 +83,10 @@ impl Observer for Follower {
                 recorder.voters(index, groups);
             }
             if granted {
-                self.world.tell(self.server, Happening::Granted);
+                self.world.emit(self.server, Happening::Granted);
             }
             if stats.next_deadline_ms.is_some_and(|deadline_ms| deadline_ms < stats.clock_ms + NEAR_END_MS) {
-                self.world.tell(self.server, Happening::SessionNearEnd);
+                self.world.emit(self.server, Happening::SessionNearEnd);
             }
         }
     }

@@ -40,7 +40,7 @@ pub(super) struct Shared {
 
 pub(super) struct Inner {
     pub(super) machines: BTreeMap<Machine, NodeId>,
-    pub(super) servers: BTreeMap<u64, Machinery>,
+    pub(super) servers: BTreeMap<u64, ServerMachine>,
     /// The newest term that was seen, and its leader.
     pub(super) led: (u64, u64),
     pub(super) drift: BTreeMap<Machine, Drift>,
@@ -59,7 +59,7 @@ pub(super) struct Inner {
 }
 
 /// A server's machine.
-pub(super) struct Machinery {
+pub(super) struct ServerMachine {
     pub(super) disk: MemoryDisk,
     pub(super) life: u32,
     pub(super) up: bool,
@@ -256,10 +256,10 @@ impl World {
         self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 
-    /// Lets the state grow by at most `room` bytes from its present size. `None` lifts the limit.
-    pub fn bound_state(&self, room: Option<u64>) {
+    /// Lets the state grow by at most `spare_bytes` bytes from its present size. `None` lifts the limit.
+    pub fn bound_state(&self, spare_bytes: Option<u64>) {
         let mut inner = self.inner();
-        inner.state_bytes_max = room.map(|room| inner.states.newest_bytes() + room);
+        inner.state_bytes_max = spare_bytes.map(|spare_bytes| inner.states.newest_bytes() + spare_bytes);
     }
 
     /// A server's disk, with its faults.

@@ -9,7 +9,7 @@ const SECOND: Time = 1_000_000_000;
 /// The last part of the calm period, throughout which the best candidate must lead.
 const STAYS_FOR: Time = 10 * SECOND;
 /// A leader checks its leadership at least this often.
-const LOOKS_EVERY: Time = SECOND;
+const SAMPLE_GAP_MAX: Time = SECOND;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let coordination = &facts.history.coordination;
@@ -23,7 +23,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             .broken(worse.at, format!("priority {} leads after the faults, although {best} campaigns", worse.priority));
     } else if let Some(pair) = late.windows(2).find(|pair| pair[0].token != pair[1].token) {
         findings.broken(pair[1].at, format!("the best candidate lost token {} without a fault", pair[0].token));
-    } else if let Some(gap) = times.windows(2).find(|pair| pair[1] - pair[0] > LOOKS_EVERY) {
+    } else if let Some(gap) = times.windows(2).find(|pair| pair[1] - pair[0] > SAMPLE_GAP_MAX) {
         findings.broken(gap[0], format!("no candidate leads after the faults, although {best} campaigns"));
     }
 }

@@ -76,7 +76,7 @@ fn recorded<'a>(facts: &Facts<'a>, findings: &mut Findings) -> BTreeMap<&'a str,
 }
 
 fn fault(run: &Run<'_>, end: Time) -> Option<(Time, &'static str)> {
-    let (mut standing, mut is_undoing) = (0, false);
+    let (mut in_effect, mut is_undoing) = (0, false);
     for (at, call) in &run.effects {
         if run.recorded.is_none_or(|recorded| *at < recorded) {
             return Some((*at, "had an effect before its record"));
@@ -88,15 +88,15 @@ fn fault(run: &Run<'_>, end: Time) -> Option<(Time, &'static str)> {
             return Some((*at, "mixes two versions"));
         }
         match call.is_undo {
-            false if !is_undoing && call.step == standing => standing += 1,
-            true if call.step + 1 == standing => (standing, is_undoing) = (call.step, true),
+            false if !is_undoing && call.step == in_effect => in_effect += 1,
+            true if call.step + 1 == in_effect => (in_effect, is_undoing) = (call.step, true),
             _ => return Some((*at, "had an effect twice or out of order")),
         }
     }
     match run.ended {
         None => Some((end, "never ended")),
-        Some((at, true)) if standing < STEPS => Some((at, "is done, but lacks an effect")),
-        Some((at, false)) if standing > 0 => Some((at, "is undone, but an effect remains")),
+        Some((at, true)) if in_effect < STEPS => Some((at, "is done, but lacks an effect")),
+        Some((at, false)) if in_effect > 0 => Some((at, "is undone, but an effect remains")),
         Some(_) => None,
     }
 }

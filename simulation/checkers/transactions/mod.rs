@@ -36,13 +36,13 @@ fn text(bytes: &Bytes) -> &str {
 }
 
 /// A transaction with its reply, if any.
-struct Asked<'a> {
+struct TxnCall<'a> {
     call: &'a Call,
     txn: &'a Txn,
     reply: Option<&'a TxnReply>,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> TxnCall<'a> {
     fn of(call: &'a Call) -> Option<Self> {
         let Action::Txn { txn } = &call.action else { return None };
         let reply = if let Ended::Ok(Answer::Txn(reply)) = &call.ended { Some(reply) } else { None };
@@ -51,20 +51,20 @@ impl<'a> Asked<'a> {
 }
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    let asked: Vec<Asked<'_>> = facts.history.calls.iter().filter_map(Asked::of).collect();
-    if asked.is_empty() {
+    let txn_call: Vec<TxnCall<'_>> = facts.history.calls.iter().filter_map(TxnCall::of).collect();
+    if txn_call.is_empty() {
         return;
     }
-    let mut by_value: BTreeMap<&str, &Asked<'_>> = BTreeMap::new();
-    let mut made: BTreeMap<u64, &Asked<'_>> = BTreeMap::new();
-    let mut unchanged: BTreeMap<u64, Vec<&Asked<'_>>> = BTreeMap::new();
-    for asked in &asked {
-        match &asked.call.ended {
+    let mut by_value: BTreeMap<&str, &TxnCall<'_>> = BTreeMap::new();
+    let mut made: BTreeMap<u64, &TxnCall<'_>> = BTreeMap::new();
+    let mut unchanged: BTreeMap<u64, Vec<&TxnCall<'_>>> = BTreeMap::new();
+    for txn_call in &txn_call {
+        match &txn_call.call.ended {
             Ended::Ok(answer) => match answer.made() {
-                Some(revision) => drop(made.insert(revision, asked)),
-                None => unchanged.entry(answer.revision().unwrap_or_default()).or_default().push(asked),
+                Some(revision) => drop(made.insert(revision, txn_call)),
+                None => unchanged.entry(answer.revision().unwrap_or_default()).or_default().push(txn_call),
             },
-            _ => by_value.extend(puts(asked.txn).into_iter().map(|(_, value)| (value, asked))),
+            _ => by_value.extend(puts(txn_call.txn).into_iter().map(|(_, value)| (value, txn_call))),
         }
     }
     let mut model = Model::default();
@@ -80,17 +80,17 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         // A later transaction can keep an old value, so only a value's first appearance counts.
         let new = written.values().flatten().filter_map(|version| by_value.remove(text(&version.value)));
         let unanswered = new.collect::<Vec<_>>().first().copied();
-        let asked = made.remove(&revision).or(unanswered);
+        let txn_call = made.remove(&revision).or(unanswered);
         let mut deleted = written.iter().filter(|(_, version)| version.is_none());
-        let expiry = match asked {
+        let expiry = match txn_call {
             Some(_) => model.ends.check_none_due(),
             None => deleted.try_for_each(|(key, _)| model.ends.expire(key)),
         };
         if let Err(what) = expiry {
             findings.broken(facts.shown_at(index), what);
         }
-        if let Some(asked) = asked {
-            judge(facts, asked, (&mut model, revision, &written), findings);
+        if let Some(txn_call) = txn_call {
+            check_call(facts, txn_call, (&mut model, revision, &written), findings);
         }
         for (key, version) in written {
             match version {
@@ -100,11 +100,12 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         let until = revisions.peek().map_or(u64::MAX, |(next, _)| *next);
         while let Some((revision, all)) = unchanged.next_if(|(revision, _)| *revision < until) {
-            all.into_iter().for_each(|asked| judge(facts, asked, (&mut model, revision, &Written::new()), findings));
+            all.into_iter()
+                .for_each(|txn_call| check_call(facts, txn_call, (&mut model, revision, &Written::new()), findings));
         }
     }
-    for (revision, asked) in made {
-        findings.broken(asked.call.end, format!("there is no revision {revision}: {}", say(asked.call)));
+    for (revision, txn_call) in made {
+        findings.broken(txn_call.call.end, format!("there is no revision {revision}: {}", say(txn_call.call)));
     }
 }
 
@@ -125,13 +126,13 @@ fn revisions(facts: &Facts<'_>) -> BTreeMap<u64, Written> {
 }
 
 /// Checks a transaction against the state before it and the writes of its revision.
-fn judge(
+fn check_call(
     facts: &Facts<'_>,
-    asked: &Asked<'_>,
+    txn_call: &TxnCall<'_>,
     (before, revision, written): (&mut Model, u64, &Written),
     findings: &mut Findings,
 ) {
-    let Asked { call, txn, reply } = asked;
+    let TxnCall { call, txn, reply } = txn_call;
     let at = facts.made_in.get(&revision).map_or(call.end, |index| facts.shown_at(*index));
     if let Ended::Refused(why) = &call.ended {
         return findings.broken(at, format!("refused ({why}), and done in revision {revision}: {}", say(call)));

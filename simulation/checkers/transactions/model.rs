@@ -38,8 +38,14 @@ pub(super) fn follow(
     revision: u64,
     written: &Written,
 ) -> Result<Ends, String> {
-    let mut doing =
-        Doing { before, now: before.keys.clone(), ends: before.ends.clone(), done: Written::new(), revision, written };
+    let mut doing = Execution {
+        before,
+        now: before.keys.clone(),
+        ends: before.ends.clone(),
+        done: Written::new(),
+        revision,
+        written,
+    };
     doing.txn(txn, reply)?;
     let keys = doing.done.keys().chain(written.keys());
     for key in keys {
@@ -48,7 +54,7 @@ pub(super) fn follow(
             let say = |version: Option<&Option<KeyVersion>>| match version {
                 None => "left alone".to_owned(),
                 Some(None) => "deleted".to_owned(),
-                Some(version) => tell(version.as_ref()),
+                Some(version) => describe(version.as_ref()),
             };
             let key = String::from_utf8_lossy(key);
             return Err(format!("in revision {revision} {key} should be {}, and is {}", say(due), say(found)));
@@ -57,7 +63,7 @@ pub(super) fn follow(
     Ok(doing.ends)
 }
 
-struct Doing<'a> {
+struct Execution<'a> {
     /// The state that comparisons see.
     before: &'a Model,
     now: Keys,
@@ -68,7 +74,7 @@ struct Doing<'a> {
     written: &'a Written,
 }
 
-impl Doing<'_> {
+impl Execution<'_> {
     fn txn(&mut self, txn: &Txn, reply: Option<&TxnReply>) -> Result<(), String> {
         let succeeded = txn.compare.iter().all(|compare| holds(self.before, compare));
         let list = if succeeded { &txn.then } else { &txn.otherwise };
@@ -113,10 +119,13 @@ impl Doing<'_> {
         let old = self.now.get(&key).cloned();
         match result {
             None => {}
-            Some(OpReply::Put { key: told, prev }) => {
+            Some(OpReply::Put { key: answered, prev }) => {
                 let due = old.clone().filter(|_| put.prev);
-                if *told != key || prev.as_ref().map(plain) != due {
-                    return Err(format!("before the put there was {}, and it was told {prev:?}", tell(due.as_ref())));
+                if *answered != key || prev.as_ref().map(plain) != due {
+                    return Err(format!(
+                        "before the put there was {}, and it was told {prev:?}",
+                        describe(due.as_ref())
+                    ));
                 }
             }
             Some(result) => return Err(format!("an answer of another kind: {result:?}")),
@@ -251,19 +260,19 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
         }
         due
     };
-    let told: Vec<KeyVersion> = answer.keys.iter().map(plain).collect();
+    let answered: Vec<KeyVersion> = answer.keys.iter().map(plain).collect();
     // Reads list equal entries by ascending keys. In a transaction that went through the log, a
     // descending range lists them by descending keys, up to feature level 2.
     let expected = due(asked.descending && asked.sort == Sort::Key);
-    let is_due = told == expected || (level < LEVEL_TREE && told == due(asked.descending));
+    let is_due = answered == expected || (level < LEVEL_TREE && answered == due(asked.descending));
     if (answer.count, answer.more) == (count, more) && is_due {
         return Ok(());
     }
     let list = |versions: &[KeyVersion]| {
-        let versions = versions.iter().map(|version| tell(Some(version)));
+        let versions = versions.iter().map(|version| describe(Some(version)));
         versions.collect::<Vec<_>>().join(", ")
     };
-    let (said, all) = (list(&told), list(&expected));
+    let (said, all) = (list(&answered), list(&expected));
     Err(format!(
         "a range has [{all}] of {count}, more: {more}; and it was told [{said}] of {}, more: {}",
         answer.count, answer.more
@@ -271,7 +280,7 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
 }
 
 /// Describes a version for a report.
-fn tell(version: Option<&KeyVersion>) -> String {
+fn describe(version: Option<&KeyVersion>) -> String {
     let Some(version) = version else { return "nothing".to_owned() };
     let KeyVersion { key, value, create_revision, mod_revision, version, session, claim, .. } = version;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();

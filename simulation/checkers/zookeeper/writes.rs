@@ -15,7 +15,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for calls in calls::by_session(facts.history) {
         let mut last = 0;
         for call in calls.iter().filter(|call| !call.request.changes().is_empty()) {
-            match judge(&tree, call, last) {
+            match check_write(&tree, call, last) {
                 Ok(revision) => last = revision.unwrap_or(last),
                 Err(what) => {
                     let revision = tree.revision(call.request).unwrap_or_default().max(last);
@@ -28,7 +28,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 }
 
 /// Returns the write's revision, if known. The session's previous write made the revision `last`.
-fn judge(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, String> {
+fn check_write(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, String> {
     let (changes, made) = (call.request.changes(), tree.revision(call.request));
     let written: Vec<&[u64]> = changes.iter().filter_map(Change::data).map(|data| tree.revisions(data)).collect();
     if written.iter().any(|revisions| *revisions != made.as_slice()) {

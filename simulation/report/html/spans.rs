@@ -9,7 +9,7 @@ use crate::{
 
 /// A machine's condition during an interval.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Was {
+pub enum Activity {
     Up,
     Paused,
 }
@@ -24,10 +24,10 @@ pub struct Span<T> {
 
 /// Returns the intervals in which a machine ran or was paused. It was down in between.
 #[must_use]
-pub fn lives(history: &History, of: Machine) -> Vec<Span<Was>> {
-    let mut spans: Vec<Span<Was>> = Vec::new();
-    let mut now: Option<(Time, Was)> = None;
-    let mut turn = |at: Time, next: Option<Was>| {
+pub fn lives(history: &History, of: Machine) -> Vec<Span<Activity>> {
+    let mut spans: Vec<Span<Activity>> = Vec::new();
+    let mut now: Option<(Time, Activity)> = None;
+    let mut turn = |at: Time, next: Option<Activity>| {
         if let Some((from, what)) = now.take() {
             spans.push(Span { from, until: at, what });
         }
@@ -35,8 +35,8 @@ pub fn lives(history: &History, of: Machine) -> Vec<Span<Was>> {
     };
     for changed in &history.conditions {
         match changed.now {
-            Condition::Up(one) if one == of => turn(changed.at, Some(Was::Up)),
-            Condition::Paused(one) if one == of => turn(changed.at, Some(Was::Paused)),
+            Condition::Up(one) if one == of => turn(changed.at, Some(Activity::Up)),
+            Condition::Paused(one) if one == of => turn(changed.at, Some(Activity::Paused)),
             Condition::Down(one) if one == of => turn(changed.at, None),
             _ => {}
         }
@@ -66,8 +66,8 @@ pub fn connections(history: &History, servers: &[Server], of: Machine) -> Vec<Sp
     loop {
         let until = changes.peek().map_or(history.end, |changed| changed.at);
         let now = connected(&cut, servers, of);
-        let worth_telling = now.side.is_some() || !now.cut.is_empty();
-        if until > since && worth_telling {
+        let is_worth_showing = now.side.is_some() || !now.cut.is_empty();
+        if until > since && is_worth_showing {
             match spans.last_mut() {
                 Some(last) if last.until == since && last.what == now => last.until = until,
                 _ => spans.push(Span { from: since, until, what: now }),

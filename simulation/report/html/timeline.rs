@@ -2,7 +2,7 @@
 
 use super::{
     escape, page,
-    spans::{Span, Was, connections, lives, owners, rows, sessions},
+    spans::{Activity, Span, connections, lives, owners, rows, sessions},
     tiles,
 };
 use crate::{
@@ -144,8 +144,8 @@ impl Picture<'_> {
     /// Labels a bar, if it is wide enough.
     fn label(&mut self, (from, until): (Time, Time), y: f64, words: &str) {
         let x = self.x(from);
-        let room = self.x(until) - x;
-        if words.chars().fold(8.0, |width, _| width + 6.0) <= room {
+        let available = self.x(until) - x;
+        if words.chars().fold(8.0, |width, _| width + 6.0) <= available {
             let words = escape(words);
             self.lanes.push_str(&format!("<text class=\"on\" x=\"{:.1}\" y=\"{y:.1}\">{words}</text>\n", x + 4.0));
         }
@@ -207,8 +207,8 @@ impl Picture<'_> {
             let y = self.lane(&format!("server {id}"), LANE + 12.0);
             for life in lives(history, machine) {
                 let (fill, what) = match life.what {
-                    Was::Up => ("var(--up)", "runs"),
-                    Was::Paused => ("url(#paused)", "stands still"),
+                    Activity::Up => ("var(--up)", "runs"),
+                    Activity::Paused => ("url(#paused)", "stands still"),
                 };
                 self.bar((life.from, life.until), y + 5.0, 22.0, fill, &format!("server {id} {what}"));
             }

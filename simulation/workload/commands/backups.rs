@@ -103,11 +103,11 @@ fn tokens(state: &State) -> Result<Tokens, Refusal> {
 }
 
 fn ttls_ms(state: &State) -> BTreeMap<u64, u64> {
-    let lasting = |record| match record {
+    let ttl_of = |record| match record {
         Record::Session(session) if session.kind != SessionKind::Attached => Some((session.id.0, session.ttl_ms)),
         _ => None,
     };
-    state.records().map_while(Result::ok).filter_map(lasting).collect()
+    state.records().map_while(Result::ok).filter_map(ttl_of).collect()
 }
 
 /// Takes a new lock in a restored cluster.

@@ -10,7 +10,7 @@ use ringfence_core::{
     query::{Owner, Range, Select, Sort},
 };
 
-use super::{Asked, strange};
+use super::{CallResult, unexpected};
 use crate::{
     history::{Action, Answer, Ended, Mode},
     workload::{locks, worker::Worker},
@@ -78,7 +78,7 @@ async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
 
 /// Creates the claim unless it exists, and returns its token. Also reads the owner, as such clients
 /// do.
-async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> Asked<u64> {
+async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> CallResult<u64> {
     let Wanted { lock, key, session } = wanted;
     let below = Select::Span(Span::Prefix(format!("{lock}/").into()));
     let oldest = Op::Range(Range { sort: Sort::CreateRevision, limit: 1, ..Range::new(below) });
@@ -92,9 +92,9 @@ async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> Asked<u64> {
         Reply::Txn(TxnReply { succeeded: true, revision, .. }) => Ok(revision),
         Reply::Txn(TxnReply { results, .. }) => match results.first() {
             Some(OpReply::Range(answer)) => answer.keys.first().map(|own| own.create_revision).ok_or(Ended::Unknown),
-            other => Err(strange(other)),
+            other => Err(unexpected(other)),
         },
-        other => Err(strange(other)),
+        other => Err(unexpected(other)),
     }
 }
 
@@ -103,7 +103,7 @@ async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     let until = tokio::time::Instant::now() + worker.time(20.0, 8_000.0);
     let owner = Owner { name: wanted.lock.clone().into(), token };
     while tokio::time::Instant::now() < until && wanted.session.is_valid() && !worker.stopped() {
-        let answer = worker.asking().read(owner.clone()).await;
+        let answer = worker.direct_caller().read(owner.clone()).await;
         if answer.is_ok_and(|answer| answer.owner) {
             return true;
         }
@@ -141,7 +141,7 @@ async fn release(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
             Some(OpReply::Delete { deleted: 1, .. }) => Ended::Ok(Answer::Done),
             _ => Ended::Refused(NOT_HELD.to_owned()),
         },
-        Ok(other) => strange(other),
+        Ok(other) => unexpected(other),
         Err(ended) => ended,
     };
     let is_gone = matches!(&ended, Ended::Ok(_)) || ended == Ended::Refused(NOT_HELD.to_owned());

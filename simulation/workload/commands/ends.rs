@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use ringfence_core::{Command, Compare, Op, Put, PutEnd, Relation, Reply, SetEnd, Target, Txn};
 
-use super::strange;
+use super::unexpected;
 use crate::{
     history::{Action, Answer, Ended},
     workload::worker::Worker,
@@ -27,7 +27,7 @@ pub(in crate::workload) async fn expirer(mut worker: Worker) {
         let call = worker.recorder().call(worker.me(), Action::Txn { txn: txn.clone() });
         call.end(match worker.propose(Command::Txn(txn)).await {
             Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Txn(reply)),
-            Ok(other) => strange(other),
+            Ok(other) => unexpected(other),
             Err(ended) => ended,
         });
         worker.pause().await;

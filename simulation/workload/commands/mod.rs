@@ -31,11 +31,11 @@ use crate::{
 const UNAVAILABLE: &str = "unavailable";
 
 /// The result of a request: an answer, or how the call ended without one.
-type Asked<T> = Result<T, Ended>;
+type CallResult<T> = Result<T, Ended>;
 
 /// A caller's handle to one server, with its principal and timeout.
 #[derive(Clone)]
-struct Asking {
+struct DirectCaller {
     world: World,
     server: Server,
     /// Empty for the anonymous user.
@@ -43,8 +43,8 @@ struct Asking {
     patience: Duration,
 }
 
-impl Asking {
-    async fn ask<T, F>(&self, question: impl Fn(Service) -> F + Clone + Send + 'static) -> Asked<T>
+impl DirectCaller {
+    async fn ask<T, F>(&self, question: impl Fn(Service) -> F + Clone + Send + 'static) -> CallResult<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, ServiceError>> + Send + 'static,
@@ -62,7 +62,7 @@ impl Asking {
     }
 
     /// Proposes a command.
-    async fn write(&self, command: Command, id: Option<RequestId>) -> Asked<Reply> {
+    async fn write(&self, command: Command, id: Option<RequestId>) -> CallResult<Reply> {
         self.ask(move |service| {
             let command = command.clone();
             async move { service.write(command, id).await }
@@ -71,7 +71,7 @@ impl Asking {
     }
 
     /// Proposes a connection's next group of writes.
-    async fn write_in_order(&self, commands: Vec<Command>, first: RequestId, connection: u64) -> Asked<InOrder> {
+    async fn write_in_order(&self, commands: Vec<Command>, first: RequestId, connection: u64) -> CallResult<InOrder> {
         self.ask(move |service| {
             let commands = commands.clone();
             async move { service.write_in_order(commands, first, connection).await }
@@ -80,7 +80,7 @@ impl Asking {
     }
 
     /// Reads, linearizably.
-    async fn read<Q>(&self, query: Q) -> Asked<Q::Answer>
+    async fn read<Q>(&self, query: Q) -> CallResult<Q::Answer>
     where
         Q: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static,
     {
@@ -109,27 +109,27 @@ fn name(refusal: &Refusal) -> String {
 }
 
 /// Treats an answer of an unexpected kind as an unknown outcome.
-fn strange<T>(_: T) -> Ended {
+fn unexpected<T>(_: T) -> Ended {
     Ended::Unknown
 }
 
 /// Converts the reply to a transaction that only writes.
-fn written(reply: Asked<Reply>) -> Ended {
+fn written(reply: CallResult<Reply>) -> Ended {
     match reply {
         Ok(Reply::Txn(reply)) => Ended::Ok(Answer::Wrote { revision: reply.revision }),
-        Ok(other) => strange(other),
+        Ok(other) => unexpected(other),
         Err(ended) => ended,
     }
 }
 
 impl Worker {
     /// Returns a handle to a random server.
-    fn asking(&mut self) -> Asking {
+    fn direct_caller(&mut self) -> DirectCaller {
         let server = self.any_server().unwrap_or(1);
-        Asking { world: self.common.testbed.clone(), server, principal: "", patience: self.deadline() }
+        DirectCaller { world: self.common.testbed.clone(), server, principal: "", patience: self.deadline() }
     }
 
-    pub(super) async fn propose(&mut self, command: Command) -> Asked<Reply> {
-        self.asking().write(command, None).await
+    pub(super) async fn propose(&mut self, command: Command) -> CallResult<Reply> {
+        self.direct_caller().write(command, None).await
     }
 }

@@ -27,13 +27,13 @@ struct Reading {
 }
 
 /// The requests to send on a stream, each with its delay.
-type Asked = Vec<(Duration, Request)>;
+type TimedRequests = Vec<(Duration, Request)>;
 
 pub(in crate::workload) async fn raw_watcher(mut worker: Worker) {
     while !worker.stopped() {
         let server = worker.any_server().unwrap_or(1);
         let mut readings = BTreeMap::new();
-        let mut asked = Asked::new();
+        let mut asked = TimedRequests::new();
         for id in 1..=draw::count(&mut worker.rng, 1, 3) {
             let (create, open) = create(&mut worker, id);
             readings.insert(id, Reading { open, snapshot: Vec::new(), over: false });
@@ -81,7 +81,7 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
 }
 
 /// Records all messages of a stream until it ends.
-async fn follow(worker: &Worker, server: u64, asked: Asked, readings: &mut BTreeMap<u64, Reading>) {
+async fn follow(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut BTreeMap<u64, Reading>) {
     let ended = match said(worker, server, asked, readings).await {
         Ok(()) => "the stream ended".to_owned(),
         Err(status) => status.message().to_owned(),
@@ -94,7 +94,7 @@ async fn follow(worker: &Worker, server: u64, asked: Asked, readings: &mut BTree
 async fn said(
     worker: &Worker,
     server: u64,
-    asked: Asked,
+    asked: TimedRequests,
     readings: &mut BTreeMap<u64, Reading>,
 ) -> Result<(), tonic::Status> {
     let unavailable = |error: tonic::transport::Error| tonic::Status::unavailable(error.to_string());

@@ -6,7 +6,7 @@ use ringfence_core::{
     access::{AccessChange, Rights, Role, Rule, User},
 };
 
-use super::{Asking, strange, written};
+use super::{DirectCaller, unexpected, written};
 use crate::{
     history::{Action, Answer, Ended, Terms},
     workload::worker::Worker,
@@ -71,7 +71,7 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
                 first.next();
                 Ended::Ok(Answer::Rules { revision })
             }
-            Ok(other) => strange(other),
+            Ok(other) => unexpected(other),
             Err(ended) => ended,
         });
         let pause = worker.time(20.0, if first.peek().is_some() { 300.0 } else { 3_000.0 });
@@ -94,16 +94,16 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         let put = Put::new(key.clone(), value.clone());
         let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
         // The anonymous user opened the session, and may do everything.
-        let asking = match id {
-            Some(_) => worker.asking(),
-            None => Asking { principal: WRITER, ..worker.asking() },
+        let direct_caller = match id {
+            Some(_) => worker.direct_caller(),
+            None => DirectCaller { principal: WRITER, ..worker.direct_caller() },
         };
         let action = match id {
             Some(id) => Action::Put { key, value, session: id.session.0 },
             None => Action::PutOn { terms: Terms::Allowed, key, value },
         };
         let call = worker.recorder().call(worker.me(), action);
-        call.end(written(asking.write(command, id).await));
+        call.end(written(direct_caller.write(command, id).await));
         // Keep some writes in flight whenever the rules change.
         if worker.chance(0.3) {
             worker.pause().await;

@@ -3,7 +3,7 @@
 
 use ringfence_core::{Command, Reply};
 
-use super::strange;
+use super::unexpected;
 use crate::{
     history::{Action, Answer, Ended},
     workload::{Sharing, ended, locks, worker::Worker},
@@ -40,7 +40,7 @@ async fn set_permits(worker: &mut Worker, lock: String) {
     }
     call.end(match worker.propose(Command::SetPermits { name: lock.into(), permits }).await {
         Ok(Reply::PermitsSet) => Ended::Ok(Answer::Done),
-        Ok(other) => strange(other),
+        Ok(other) => unexpected(other),
         Err(ended) => ended,
     });
 }
@@ -55,7 +55,7 @@ async fn advance(worker: &mut Worker) {
             // The state may have had that revision already.
             Ended::Ok(Answer::Unchanged { revision })
         }
-        Ok(other) => strange(other),
+        Ok(other) => unexpected(other),
         Err(ended) => ended,
     });
 }

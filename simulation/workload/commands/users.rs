@@ -7,7 +7,7 @@ use ringfence_core::{Command, Compare, Op, Put, Relation, RequestId, SessionId, 
 use ringfence_probes::{hit, marks};
 
 use super::{
-    Asking,
+    DirectCaller,
     rules::{INTRUDER, KEYS, WRITER},
     written,
 };
@@ -19,8 +19,8 @@ use crate::{
 /// Long enough for the pause before a repetition.
 const TTL_MS: u64 = 6_000;
 
-fn asking_as(worker: &mut Worker, principal: &'static str) -> Asking {
-    Asking { principal, ..worker.asking() }
+fn asking_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
+    DirectCaller { principal, ..worker.direct_caller() }
 }
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.
@@ -28,8 +28,9 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
     // Sessions that are opened earlier have no owner.
     worker.stop().or(worker.common.enforced.wait()).await;
     while !worker.stopped() {
-        let asking = asking_as(&mut worker, WRITER);
-        let opened = asking.ask(|service| async move { service.open_session(TTL_MS, WRITER.to_owned(), None).await });
+        let direct_caller = asking_as(&mut worker, WRITER);
+        let opened =
+            direct_caller.ask(|service| async move { service.open_session(TTL_MS, WRITER.to_owned(), None).await });
         if let Ok(session) = opened.await {
             worker.common.users_session.store(session.0, Ordering::Relaxed);
             for sequence in 1.. {
@@ -52,8 +53,8 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let pause = worker.time(50.0, 1_500.0);
     worker.stop().sleep(pause).await;
     let second = written(asking_as(worker, WRITER).write(command, Some(id)).await);
-    let asking = asking_as(worker, WRITER);
-    let renewed = asking.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
+    let direct_caller = asking_as(worker, WRITER);
+    let renewed = direct_caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
     let lives = renewed.is_ok_and(|ttls| ttls.iter().all(Option::is_some));
     // A session that lives remembers the first attempt, unless that is still on its way.
     let is_final = lives && first != Ended::Unknown && second == Ended::Refused(FORBIDDEN.to_owned());

@@ -17,7 +17,7 @@ pub(super) async fn run(mut worker: Worker) {
         // The end of a session would also remove a forgotten claim.
         let Some(session) = worker.open_long_session().await else { continue };
         while worker.rests(1_000.0, 4_000.0).await && session.is_valid() {
-            worker.common.testbed.tell_of_leader(Happening::LockAsked);
+            worker.common.testbed.emit_on_leader(Happening::LockAsked);
             // The fault must begin before the request leaves.
             tokio::time::sleep(Duration::from_millis(1)).await;
             take_and_release(&worker, &session).await;

@@ -11,7 +11,7 @@ const PADDING_MAX: usize = 120;
 
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(500.0, 4_000.0).await {
-        worker.common.testbed.tell_of_leader(Happening::BurstBegun);
+        worker.common.testbed.emit_on_leader(Happening::BurstBegun);
         let kv = worker.client().kv();
         let pair = |number| (format!("b/{number}"), worker.value() + &"-".repeat(worker.below(PADDING_MAX)));
         let pairs: Vec<(String, String)> = (0..KEYS).map(pair).collect();

@@ -30,7 +30,7 @@ async fn write(worker: &mut Worker, id: RequestId) {
     let (key, value, world) = (worker.key(), worker.value(), &worker.common.testbed);
     let txn = Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() };
     let call = worker.recorder().call(worker.me(), Action::Put { key, value, session: id.session.0 });
-    world.tell_of_leader(Happening::NumberedWriteSent);
+    world.emit_on_leader(Happening::NumberedWriteSent);
     let asked = world.ask(server, move |service| {
         let txn = txn.clone();
         async move { service.write(txn, Some(id)).await }

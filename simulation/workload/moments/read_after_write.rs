@@ -12,7 +12,7 @@ use crate::{
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(1_000.0, 5_000.0).await {
         let Some(follower) = worker.any_follower() else { continue };
-        worker.common.testbed.tell(follower, Happening::ReadFollowsWrite);
+        worker.common.testbed.emit(follower, Happening::ReadFollowsWrite);
         let (writer, reader) = (worker.client().kv(), worker.at(follower).kv());
         let (key, value) = (worker.key(), worker.value());
         // The earlier read's confirmation must not cover the write.

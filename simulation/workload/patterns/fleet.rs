@@ -7,7 +7,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     breaker, once,
-    process::{Process, Surroundings},
+    process::{Environment, Process},
     rate, sagas,
     services::{self, Services},
     shards, streams, views,
@@ -41,18 +41,18 @@ pub fn marks(pattern: Pattern) -> &'static [&'static str] {
 
 /// The processes of a world.
 pub struct Fleet {
-    surroundings: Arc<Surroundings>,
+    environment: Arc<Environment>,
     machines: Vec<JoinHandle<()>>,
 }
 
 impl Fleet {
     #[must_use]
     pub fn start(world: &World, pattern: Pattern) -> Self {
-        let surroundings =
-            Arc::new(Surroundings { world: world.clone(), calm: Stop::new(), over: Stop::new(), counter: 0.into() });
+        let environment =
+            Arc::new(Environment { world: world.clone(), calm: Stop::new(), over: Stop::new(), counter: 0.into() });
         let services = Services::start();
-        let supervisor = |machine| tokio::spawn(supervise(surroundings.clone(), machine, pattern, services.clone()));
-        Self { machines: world.clients().into_iter().map(supervisor).collect(), surroundings }
+        let supervisor = |machine| tokio::spawn(supervise(environment.clone(), machine, pattern, services.clone()));
+        Self { machines: world.clients().into_iter().map(supervisor).collect(), environment }
     }
 
     /// Gives the fleet its time to recover, stops it, and records the keyspace.
@@ -60,26 +60,26 @@ impl Fleet {
     /// # Errors
     /// If a process doesn't stop, or the keyspace can't be read.
     pub async fn finish(self) -> Result<(), String> {
-        self.surroundings.calm.stop();
+        self.environment.calm.stop();
         sleep(RECOVERY).await;
-        self.surroundings.over.stop();
+        self.environment.over.stop();
         let stopped = timeout(STOP_TIME_MAX, futures::future::join_all(self.machines)).await;
-        record_keyspace(&self.surroundings.world).await?;
+        record_keyspace(&self.environment.world).await?;
         stopped.map(drop).map_err(|_| format!("a process doesn't finish within {STOP_TIME_MAX:?}"))
     }
 }
 
-async fn supervise(surroundings: Arc<Surroundings>, machine: ClientId, pattern: Pattern, services: Services) {
-    let world = &surroundings.world;
-    while !surroundings.over.stopped() {
+async fn supervise(environment: Arc<Environment>, machine: ClientId, pattern: Pattern, services: Services) {
+    let world = &environment.world;
+    while !environment.over.stopped() {
         if world.is_client_on(machine) {
             let servers = world.servers();
-            let outdated = outdated(&surroundings, servers.clone());
-            let (surroundings, services) = (surroundings.clone(), services.clone());
+            let outdated = outdated(&environment, servers.clone());
+            let (environment, services) = (environment.clone(), services.clone());
             let life = world.spawn_on_client(machine, async move {
-                let client = surroundings.world.client(&servers, DEADLINE);
+                let client = environment.world.client(&servers, DEADLINE);
                 let client = client.unwrap_or_else(|error| panic!("client {machine} can't be made: {error}"));
-                program(pattern, Process { id: surroundings.unique(), surroundings, machine, client }, services).await;
+                program(pattern, Process { id: environment.unique(), environment, machine, client }, services).await;
             });
             tokio::select! {
                 biased;
@@ -91,15 +91,15 @@ async fn supervise(surroundings: Arc<Surroundings>, machine: ClientId, pattern: 
                 }
             }
         }
-        surroundings.pause(500).await;
+        environment.pause(500).await;
     }
 }
 
 /// Waits for the end of the faults, and returns true if all these servers were replaced. A process
 /// that was away meanwhile can't find the cluster, so an operator restarts it with new endpoints.
-async fn outdated(surroundings: &Surroundings, servers: Vec<u64>) -> bool {
-    surroundings.calm.wait().await;
-    !surroundings.world.servers().iter().any(|id| servers.contains(id))
+async fn outdated(environment: &Environment, servers: Vec<u64>) -> bool {
+    environment.calm.wait().await;
+    !environment.world.servers().iter().any(|id| servers.contains(id))
 }
 
 fn program(pattern: Pattern, process: Process, services: Services) -> BoxFuture<'static, ()> {

@@ -21,7 +21,7 @@ use crate::{
     world::World,
 };
 
-pub(super) struct Surroundings {
+pub(super) struct Environment {
     pub world: World,
     /// The faults are over: no more input, failures or deployments.
     pub calm: Stop,
@@ -30,7 +30,7 @@ pub(super) struct Surroundings {
     pub counter: AtomicU64,
 }
 
-impl Surroundings {
+impl Environment {
     /// Returns a number that no other call returns.
     pub fn unique(&self) -> u64 {
         self.counter.fetch_add(1, Ordering::Relaxed) + 1
@@ -66,17 +66,17 @@ impl Surroundings {
 
 #[derive(Clone)]
 pub(super) struct Process {
-    pub surroundings: Arc<Surroundings>,
+    pub environment: Arc<Environment>,
     pub machine: ClientId,
     pub id: u64,
     pub client: Client,
 }
 
 impl Deref for Process {
-    type Target = Surroundings;
+    type Target = Environment;
 
-    fn deref(&self) -> &Surroundings {
-        &self.surroundings
+    fn deref(&self) -> &Environment {
+        &self.environment
     }
 }
 

@@ -18,7 +18,7 @@ pub(super) async fn run(process: Process) {
         let mut view = view.clone();
         loop {
             view.changed().await;
-            look(&process, &view, 0);
+            record_view(&process, &view, 0);
         }
     };
     let writing = async {
@@ -59,11 +59,11 @@ async fn write(process: &Process, view: &View<u64>) {
     };
     if let Ok(written) = process.client.kv().txn(txn).await {
         view.wait_for(written.revision).await;
-        look(process, view, written.revision);
+        record_view(process, view, written.revision);
     }
 }
 
-fn look(process: &Process, view: &View<u64>, awaited: u64) {
+fn record_view(process: &Process, view: &View<u64>, awaited: u64) {
     process.note(view.read(|revision, values| {
         let values = values.iter().map(|(key, value)| (key.clone(), **value)).collect();
         Note::Viewed { revision, awaited, values }

@@ -17,12 +17,12 @@ use crate::world;
 
 /// The server that a caller asks, and the caller's timeout.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::workload) struct Asking {
+pub(in crate::workload) struct GrpcCaller {
     pub(in crate::workload) server: u64,
     pub(in crate::workload) patience: Duration,
 }
 
-impl Asking {
+impl GrpcCaller {
     /// Returns a channel that connects at its first call.
     pub(in crate::workload) fn channel(self) -> Result<Channel, Status> {
         let unavailable = |error: tonic::transport::Error| Status::unavailable(error.to_string());

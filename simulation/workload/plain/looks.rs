@@ -10,7 +10,7 @@ use ringfence_proto::v1::{
 };
 use tonic::Status;
 
-use super::calls::Asking;
+use super::calls::GrpcCaller;
 use crate::{
     history::{
         Account, Action, Answer, Ended, Look, Read,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// A worker that inspects locks, sessions and members.
-pub(in crate::workload) async fn looker(mut worker: Worker) {
+pub(in crate::workload) async fn inspector(mut worker: Worker) {
     while !worker.stopped() {
         match worker.below(5) {
             0 | 1 => locks(&mut worker).await,
@@ -37,13 +37,13 @@ async fn locks(worker: &mut Worker) {
     let (mut after, mut goes_on) = (String::new(), true);
     while goes_on && !worker.stopped() {
         let look = Look::Locks { prefix: prefix.clone(), after: after.clone(), limit };
-        let listed = shown(worker, look, |asking, fresh| asking.locks(prefix.clone(), after, limit, fresh));
+        let listed = shown(worker, look, |grpc_caller, fresh| grpc_caller.locks(prefix.clone(), after, limit, fresh));
         let Some(page) = listed.await else { return };
         let Some((lock, token)) = page.items.into_iter().next_back() else { return };
         (after, goes_on) = (lock.clone(), page.goes_on);
         if worker.chance(0.5) {
             let look = Look::Owner { lock: lock.clone(), token };
-            shown(worker, look, |asking, fresh| asking.owner(lock, token, fresh)).await;
+            shown(worker, look, |grpc_caller, fresh| grpc_caller.owner(lock, token, fresh)).await;
         }
     }
 }
@@ -54,12 +54,12 @@ async fn sessions(worker: &mut Worker) {
     let (mut after, mut goes_on) = (0, true);
     while goes_on && !worker.stopped() {
         let look = Look::Sessions { after, limit };
-        let listed = shown(worker, look, |asking, fresh| asking.sessions(after, limit, fresh));
+        let listed = shown(worker, look, |grpc_caller, fresh| grpc_caller.sessions(after, limit, fresh));
         let Some(page) = listed.await else { return };
         let Some(session) = page.items.last().copied() else { return };
         (after, goes_on) = (session, page.goes_on);
         if worker.chance(0.5) {
-            shown(worker, Look::Keys { session }, |asking, fresh| asking.keys(session, fresh)).await;
+            shown(worker, Look::Keys { session }, |grpc_caller, fresh| grpc_caller.keys(session, fresh)).await;
         }
     }
 }
@@ -67,12 +67,12 @@ async fn sessions(worker: &mut Worker) {
 /// Asks one server for its own status, or for that of all members.
 async fn members(worker: &mut Worker) {
     let question = ClusterStatusRequest { local: worker.chance(0.5) };
-    let asking = worker.asking_plainly();
-    let told =
-        asking.ask(question, |channel, request| async move { ClusterClient::new(channel).status(request).await });
-    let Ok(told) = told.await else { return };
+    let grpc_caller = worker.new_grpc_caller();
+    let response =
+        grpc_caller.ask(question, |channel, request| async move { ClusterClient::new(channel).status(request).await });
+    let Ok(response) = response.await else { return };
     let recorder = worker.recorder();
-    for status in told.members.iter().filter(|status| status.reachable) {
+    for status in response.members.iter().filter(|status| status.reachable) {
         recorder.account(Account {
             at: recorder.now(),
             server: status.member.as_ref().map_or(0, |member| member.node_id),
@@ -116,7 +116,7 @@ impl<T> Page<T> {
 }
 
 /// Makes a query, and records its answer.
-async fn shown<T, F>(worker: &mut Worker, look: Look, ask: impl FnOnce(Asking, Fresh) -> F) -> Option<Page<T>>
+async fn shown<T, F>(worker: &mut Worker, look: Look, ask: impl FnOnce(GrpcCaller, Fresh) -> F) -> Option<Page<T>>
 where
     F: Future<Output = Result<Page<T>, Status>>,
 {
@@ -124,7 +124,7 @@ where
         0 => Read::Stale { min_revision: worker.seen() },
         _ => Read::Linearizable,
     };
-    let asked = ask(worker.asking_plainly(), read.into());
+    let asked = ask(worker.new_grpc_caller(), read.into());
     let open = worker.recorder().call(worker.me(), Action::Look { look, read });
     match asked.await {
         Ok(page) => {
@@ -143,7 +143,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-impl Asking {
+impl GrpcCaller {
     /// Lists locks, each with the token of its oldest owner.
     async fn locks(
         self,
@@ -154,14 +154,15 @@ impl Asking {
     ) -> Result<Page<(String, u64)>, Status> {
         let (prefix, after, limit) = (prefix.into(), after.into(), limit as u32);
         let question = LockListRequest { prefix, after, limit, consistency, min_revision };
-        let told = self.ask(question, |channel, request| async move { LockClient::new(channel).list(request).await });
-        let told = told.await?;
+        let response =
+            self.ask(question, |channel, request| async move { LockClient::new(channel).list(request).await });
+        let response = response.await?;
         let lock = |lock: LockSummary| {
             let (name, owner) = (text(&lock.name), lock.owner.map_or(0, |owner| owner.token));
             let line = looks::lock(&name, owner, lock.owners, lock.waiting);
             ((name, owner), line)
         };
-        Ok(Page::new(told.header, told.locks.into_iter().map(lock).collect(), told.more))
+        Ok(Page::new(response.header, response.locks.into_iter().map(lock).collect(), response.more))
     }
 
     async fn owner(
@@ -171,10 +172,10 @@ impl Asking {
         Fresh { consistency, min_revision }: Fresh,
     ) -> Result<Page<()>, Status> {
         let question = LockValidateRequest { name: lock.into(), token, consistency, min_revision };
-        let told =
+        let response =
             self.ask(question, |channel, request| async move { LockClient::new(channel).validate(request).await });
-        let told = told.await?;
-        Ok(Page::new(told.header, vec![((), looks::owner(told.owner, told.current_token))], false))
+        let response = response.await?;
+        Ok(Page::new(response.header, vec![((), looks::owner(response.owner, response.current_token))], false))
     }
 
     /// Lists the ids of sessions.
@@ -185,19 +186,19 @@ impl Asking {
         Fresh { consistency, min_revision }: Fresh,
     ) -> Result<Page<u64>, Status> {
         let question = SessionListRequest { after, limit: limit as u32, consistency, min_revision };
-        let told =
+        let response =
             self.ask(question, |channel, request| async move { SessionClient::new(channel).list(request).await });
-        let told = told.await?;
-        let sessions = told.sessions.iter();
+        let response = response.await?;
+        let sessions = response.sessions.iter();
         let sessions = sessions.map(|one| (one.session_id, looks::session(one.session_id, one.ttl_ms, one.keys)));
-        Ok(Page::new(told.header, sessions.collect(), told.more))
+        Ok(Page::new(response.header, sessions.collect(), response.more))
     }
 
     async fn keys(self, session_id: u64, Fresh { consistency, min_revision }: Fresh) -> Result<Page<()>, Status> {
         let question = SessionDescribeRequest { session_id, consistency, min_revision };
-        let told =
+        let response =
             self.ask(question, |channel, request| async move { SessionClient::new(channel).describe(request).await });
-        let told = told.await?;
-        Ok(Page::new(told.header, told.keys.iter().map(|key| ((), text(key))).collect(), false))
+        let response = response.await?;
+        Ok(Page::new(response.header, response.keys.iter().map(|key| ((), text(key))).collect(), false))
     }
 }

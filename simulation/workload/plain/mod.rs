@@ -10,5 +10,5 @@ mod predecessor;
 mod queues;
 
 pub(super) use leaders::listener;
-pub(super) use looks::looker;
+pub(super) use looks::inspector;
 pub(super) use queues::{contender, patient_contender};

@@ -10,14 +10,14 @@ use ringfence_proto::v1::{
 };
 use tonic::Status;
 
-use super::calls::Asking;
+use super::calls::GrpcCaller;
 
 /// Distinguishes the claims of one session on one name.
 const SUFFIX: Bytes = Bytes::from_static(b"plain");
 /// The claims' value.
 const VALUE: Bytes = Bytes::from_static(b"by plain calls");
 
-impl Asking {
+impl GrpcCaller {
     /// Opens a session, and returns its id and TTL.
     pub(super) async fn open(self, ttl: Duration) -> Result<(u64, Duration), Status> {
         let question = SessionOpenRequest { ttl_ms: ttl.as_millis() as u64, owner: "plain".to_owned(), claim: None };

@@ -14,7 +14,7 @@ use ringfence_etcd_proto::{
 use ringfence_probes::{hit, marks};
 use tonic::Status;
 
-use super::calls::Asking;
+use super::calls::GrpcCaller;
 
 /// Reads the oldest or the newest claim of a lock.
 pub(super) fn end_of_queue(name: &str, order: SortOrder) -> RangeRequest {
@@ -28,7 +28,7 @@ pub(super) fn end_of_queue(name: &str, order: SortOrder) -> RangeRequest {
     }
 }
 
-impl Asking {
+impl GrpcCaller {
     /// Waits until the lock has no claim that is older than the revision `created`.
     pub(super) async fn outlast_predecessors(self, name: &str, created: i64) -> Result<(), Status> {
         loop {

@@ -16,7 +16,7 @@ use ringfence_etcd_proto::{
 use tonic::{Code, Status};
 
 use super::{
-    calls::{Asking, created_in},
+    calls::{GrpcCaller, created_in},
     leaders::proclaim,
     lease::{Api, Lease},
     predecessor::end_of_queue,
@@ -98,9 +98,11 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
                 let pause = worker.time(200.0, 600.0);
                 worker.stop().sleep(pause).await;
                 // The lock must pass on while a waiter's member is cut off.
-                let any = worker.asking_plainly();
-                let asking = Asking { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
-                if worker.stopped() || worker.chance(0.03) || !give_back(&mut worker, asking, way, &place, &lease).await
+                let any = worker.new_grpc_caller();
+                let grpc_caller = GrpcCaller { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
+                if worker.stopped()
+                    || worker.chance(0.03)
+                    || !give_back(&mut worker, grpc_caller, way, &place, &lease).await
                 {
                     break;
                 }
@@ -113,8 +115,8 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
 
 impl Worker {
     /// Returns a handle to a random server.
-    pub(in crate::workload) fn asking_plainly(&mut self) -> Asking {
-        Asking { server: self.any_server().unwrap_or(1), patience: self.deadline() }
+    pub(in crate::workload) fn new_grpc_caller(&mut self) -> GrpcCaller {
+        GrpcCaller { server: self.any_server().unwrap_or(1), patience: self.deadline() }
     }
 }
 
@@ -135,7 +137,7 @@ async fn revoke(worker: &mut Worker, lease: Lease) {
     }
     let open = worker.recorder().call(worker.me(), Action::CloseSession { session: lease.id });
     let api = Api::any(worker);
-    if lease.revoke(api, worker.asking_plainly()).await.is_ok() {
+    if lease.revoke(api, worker.new_grpc_caller()).await.is_ok() {
         open.end(Ended::Ok(Answer::Done));
     }
 }
@@ -161,8 +163,8 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         }
     }
     claims::hold(worker, &place.name, place.token, || lease.is_valid()).await;
-    let asking = worker.asking_plainly();
-    give_back(worker, asking, way, &place, lease).await
+    let grpc_caller = worker.new_grpc_caller();
+    give_back(worker, grpc_caller, way, &place, lease).await
 }
 
 /// Takes a lock or leads, and records it. Returns `None` if a try found the lock taken. After an
@@ -182,9 +184,9 @@ async fn take(
         only_if_free: way == Way::TryAcquire,
     };
     let open = worker.recorder().call(worker.me(), action);
-    let asking = Asking { patience, ..worker.asking_plainly() };
+    let grpc_caller = GrpcCaller { patience, ..worker.new_grpc_caller() };
     let place = Place { key: format!("{name}/{:x}", lease.id), name, token: 0 };
-    let waited = worker.stop().or(wait(worker, asking, way, place, lease)).await;
+    let waited = worker.stop().or(wait(worker, grpc_caller, way, place, lease)).await;
     match waited.unwrap_or_else(|| Err(Status::cancelled("the work is over"))) {
         Ok(place) => {
             open.end(Ended::Ok(Answer::Token { token: place.token }));
@@ -199,35 +201,41 @@ async fn take(
 }
 
 /// Waits for the ownership of a name.
-async fn wait(worker: &Worker, asking: Asking, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
+async fn wait(
+    worker: &Worker,
+    grpc_caller: GrpcCaller,
+    way: Way,
+    place: Place,
+    lease: &Lease,
+) -> Result<Place, Status> {
     let (name, session, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
     let awaited = Awaited::Grant { lock: place.name.clone(), session };
     let is_notified = !matches!(way, Way::Transactions | Way::Predecessor);
-    let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(asking.server), awaited));
+    let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(grpc_caller.server), awaited));
     let token = match way {
-        Way::Acquire => asking.acquire(name, session).await?.cast_signed(),
-        Way::TryAcquire => asking.try_acquire(name, session).await?.cast_signed(),
-        Way::Campaign => asking.campaign(name, session).await?.cast_signed(),
+        Way::Acquire => grpc_caller.acquire(name, session).await?.cast_signed(),
+        Way::TryAcquire => grpc_caller.try_acquire(name, session).await?.cast_signed(),
+        Way::Campaign => grpc_caller.campaign(name, session).await?.cast_signed(),
         Way::LockService => {
             let question = LockRequest { name, lease };
-            let locked = asking
+            let locked = grpc_caller
                 .ask(question, |channel, request| async move { LockClient::new(channel).lock(request).await })
                 .await?;
             drop(waiting);
-            asking.creation(locked.key).await?
+            grpc_caller.creation(locked.key).await?
         }
         Way::ElectionService => {
             let question = CampaignRequest { name, lease, value: "etcd".into() };
-            let won = asking
+            let won = grpc_caller
                 .ask(question, |channel, request| async move { ElectionClient::new(channel).campaign(request).await })
                 .await?;
             won.leader.unwrap_or_default().rev
         }
         Way::Transactions => {
-            let created = asking.create(&place.key, lease).await?;
+            let created = grpc_caller.create(&place.key, lease).await?;
             let first = || end_of_queue(&place.name, SortOrder::Ascend);
-            let until = tokio::time::Instant::now() + asking.patience;
-            while asking.range(first()).await?.is_none_or(|first| first.key != place.key) {
+            let until = tokio::time::Instant::now() + grpc_caller.patience;
+            while grpc_caller.range(first()).await?.is_none_or(|first| first.key != place.key) {
                 if tokio::time::Instant::now() > until {
                     return Err(Status::deadline_exceeded("somebody else has the lock"));
                 }
@@ -236,16 +244,17 @@ async fn wait(worker: &Worker, asking: Asking, way: Way, place: Place, lease: &L
             created
         }
         Way::Predecessor => {
-            let created = asking.create(&place.key, lease).await?;
-            let waited = tokio::time::timeout(asking.patience, asking.outlast_predecessors(&place.name, created));
+            let created = grpc_caller.create(&place.key, lease).await?;
+            let waited =
+                tokio::time::timeout(grpc_caller.patience, grpc_caller.outlast_predecessors(&place.name, created));
             waited.await.map_err(|_| Status::deadline_exceeded("somebody else has the lock"))??;
-            asking.creation(place.key.clone().into()).await?
+            grpc_caller.creation(place.key.clone().into()).await?
         }
     };
     Ok(Place { token: token.unsigned_abs(), ..place })
 }
 
-impl Asking {
+impl GrpcCaller {
     /// Reads the revision in which a claim was created.
     async fn creation(self, key: Bytes) -> Result<i64, Status> {
         let found = self.range(RangeRequest { key, ..RangeRequest::default() }).await?;
@@ -281,7 +290,7 @@ impl Asking {
 }
 
 /// Releases a claim. Returns false if it may still exist.
-async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place, lease: &Lease) -> bool {
+async fn give_back(worker: &mut Worker, grpc_caller: GrpcCaller, way: Way, place: &Place, lease: &Lease) -> bool {
     let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
     let open = worker.recorder().call(worker.me(), action);
     let (key, name) = (place.key.clone().into(), place.name.clone().into());
@@ -294,8 +303,8 @@ async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place,
     match way {
         Way::Acquire | Way::TryAcquire | Way::Campaign => {
             let done = match way {
-                Way::Campaign => asking.resign(name, lease.id, place.token).await,
-                _ => asking.release(name, lease.id, by_service.then_some(place.token)).await,
+                Way::Campaign => grpc_caller.resign(name, lease.id, place.token).await,
+                _ => grpc_caller.release(name, lease.id, by_service.then_some(place.token)).await,
             };
             let Some(ended) = released(done) else { return false };
             open.end(ended);
@@ -304,21 +313,21 @@ async fn give_back(worker: &mut Worker, asking: Asking, way: Way, place: &Place,
         // These calls don't report whether the claim existed.
         Way::LockService if by_service => {
             let question = UnlockRequest { key };
-            asking
+            grpc_caller
                 .ask(question, |channel, request| async move { LockClient::new(channel).unlock(request).await })
                 .await
                 .is_ok()
         }
         Way::ElectionService if by_service => {
             let question = ResignRequest { leader: Some(place.leader_key(lease)) };
-            asking
+            grpc_caller
                 .ask(question, |channel, request| async move { ElectionClient::new(channel).resign(request).await })
                 .await
                 .is_ok()
         }
         _ => {
             let question = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-            let deleted = asking
+            let deleted = grpc_caller
                 .ask(question, |channel, request| async move { KvClient::new(channel).delete_range(request).await })
                 .await;
             match &deleted {

@@ -8,20 +8,20 @@ use ringfence_core::{
     query::{Range, RangeAnswer, Select, Sort},
 };
 
-use super::super::{Asked, strange};
+use super::super::{CallResult, unexpected};
 use crate::workload::{ended, worker::Worker};
 
 /// Reads a range, and returns the reply that a transaction with only this read would get.
-pub(super) async fn read(worker: &mut Worker, range: Range) -> Asked<TxnReply> {
+pub(super) async fn read(worker: &mut Worker, range: Range) -> CallResult<TxnReply> {
     let found = worker.client().kv().get_with(options(range)).await;
     let found = found.map_err(|error| ended::read(&error))?;
     let revision = found.revision;
     Ok(TxnReply { succeeded: true, revision, results: vec![OpReply::Range(page(found))] })
 }
 
-pub(super) async fn ask(worker: &mut Worker, txn: core::Txn) -> Asked<TxnReply> {
+pub(super) async fn ask(worker: &mut Worker, txn: core::Txn) -> CallResult<TxnReply> {
     let done = worker.client().kv().txn(asked(txn)).await;
-    done.map_err(|error| ended::write(&error)).and_then(|done| answered(done).ok_or_else(|| strange(())))
+    done.map_err(|error| ended::write(&error)).and_then(|done| answered(done).ok_or_else(|| unexpected(())))
 }
 
 fn asked(core::Txn { compare, then, otherwise }: core::Txn) -> Txn {

@@ -18,14 +18,14 @@ use ringfence_etcd_proto::{
 };
 use tonic::Code;
 
-use super::super::{Asked, strange};
+use super::super::{CallResult, unexpected};
 use crate::{history::Ended, workload::worker::Worker};
 
 /// The `range_end` of an unbounded range.
 const NO_END: &[u8] = b"\0";
 
-pub(super) async fn ask(worker: &mut Worker, txn: Txn) -> Asked<TxnReply> {
-    let ask = worker.asking_plainly();
+pub(super) async fn ask(worker: &mut Worker, txn: Txn) -> CallResult<TxnReply> {
+    let ask = worker.new_grpc_caller();
     let question = asked(txn.clone());
     let done = ask.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await }).await;
     let done = done.map_err(|status| match status.code() {
@@ -34,8 +34,8 @@ pub(super) async fn ask(worker: &mut Worker, txn: Txn) -> Asked<TxnReply> {
         }
         _ => Ended::Unknown,
     })?;
-    let revision = done.header.ok_or_else(|| strange(()))?.revision.unsigned_abs();
-    answered(done, revision, &txn).ok_or_else(|| strange(()))
+    let revision = done.header.ok_or_else(|| unexpected(()))?.revision.unsigned_abs();
+    answered(done, revision, &txn).ok_or_else(|| unexpected(()))
 }
 
 fn asked(Txn { compare, then, otherwise }: Txn) -> pb::TxnRequest {

@@ -13,7 +13,7 @@ use ringfence_client::Session;
 use ringfence_core::{Command, KeyVersion, Op, OpReply, Reply, SessionId, Txn, TxnReply, query::ReadTxn};
 
 use self::drawing::{Drawing, Way};
-use super::{Asked, strange};
+use super::{CallResult, unexpected};
 use crate::{
     history::{Action, Answer, Ended},
     workload::worker::Worker,
@@ -65,13 +65,13 @@ async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Byt
     });
 }
 
-async fn by_service(worker: &mut Worker, txn: Txn, reads: bool) -> Asked<TxnReply> {
-    let asking = worker.asking();
+async fn by_service(worker: &mut Worker, txn: Txn, reads: bool) -> CallResult<TxnReply> {
+    let direct_caller = worker.direct_caller();
     match reads {
-        true => asking.read(ReadTxn(txn)).await,
-        false => match asking.write(Command::Txn(txn), None).await? {
+        true => direct_caller.read(ReadTxn(txn)).await,
+        false => match direct_caller.write(Command::Txn(txn), None).await? {
             Reply::Txn(reply) => Ok(reply),
-            other => Err(strange(other)),
+            other => Err(unexpected(other)),
         },
     }
 }
