@@ -66,7 +66,7 @@ pub const EXPECTED: &[Expected] = expected! {
     WatchResumesLate, Network, true, ["watches"], "A watch resumes one revision too late.";
     WatchResumesEarly, Network, true, ["watches"], "A watch resumes one revision too early.";
     UncommittedEvent, Default, true, ["watches"], "An event is delivered before its entry is committed.";
-    ProgressAhead, Default, true, ["watches"], "Progress is told ahead of events that are still to be sent.";
+    ProgressAhead, Default, true, ["watches"], "Progress is reported ahead of events that are still to be sent.";
     AppliedTwiceAfterRestart, Storm, true, ["replicas"], "The last entry of a snapshot is applied once more after a restart.";
     SnapshotInTwoSteps, Default, false, ["revision_order", "linearizable_keys", "reads"], "A snapshot is installed in two steps, and readers see the middle.";
     PurgeBeforeSnapshot, Storm, true, ["durability", "raft", "progress"], "The log is purged before the snapshot that covers it is durable.";
@@ -78,7 +78,7 @@ pub const EXPECTED: &[Expected] = expected! {
     StaleBehindMinRevision, Default, true, ["revision_order", "reads"], "A stale read ignores the smallest revision that the client asked for.";
     SemaphoreOneTooMany, Default, true, ["one_owner", "queue_order"], "A semaphore admits one more than it has permits.";
     ReaderOvertakesWriter, Default, true, ["queue_order"], "A reader overtakes a writer that waits.";
-    ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"], "On a link, the answer to a call that was given up goes to another one.";
+    ReplyToAnotherCall, Network, false, ["reads", "revision_order", "linearizable_keys", "one_effect"], "On a link, the reply to a cancelled call goes to another call.";
     RepeatedAfterBreak, Network, true, ["one_effect", "linearizable_keys"], "After a link breaks, the client treats its sent calls as unsent, and repeats them.";
     LeftWhenClosing, Storm, false, ["one_effect", "linearizable_keys"], "When a member announces that it is closing, the client repeats its open calls at once.";
     FrameReadTwice, Network, false, ["watches", "one_effect"], "A link reads a message twice if only a part of the next one has arrived.";
@@ -90,7 +90,7 @@ pub const EXPECTED: &[Expected] = expected! {
     PermitsGrantNobody, Default, false, ["queue_order"], "Raising a semaphore's permits grants nothing to its waiters.";
     PermitsMissingInSnapshot, Default, false, ["replicas", "progress"], "A snapshot forgets the permits that were set.";
     RulesNotLookedAtAgain, Default, false, ["terms"], "The state doesn't check the access rules again when it applies a write.";
-    WriteOvertakesPredecessor, Default, false, ["terms"], "A write of a connection doesn't wait for the one before it.";
+    WriteOvertakesPredecessor, Default, false, ["terms"], "A write doesn't wait for the previous write of its connection.";
     FormerConnectionWrites, Default, false, ["terms"], "A session's former connection still writes.";
     NamesResetBySnapshot, Default, false, ["replicas", "numbered_names"], "A snapshot forgets the counter for sequential names.";
     ForcedReleaseUnseen, Default, true, ["progress"], "The client doesn't see that its lock was released by force.";
@@ -118,9 +118,9 @@ pub const EXPECTED: &[Expected] = expected! {
     ZkWatchStays, ZooKeeper, false, ["zk_watches"], "A one-shot watch stays after it has fired.";
     ZkMissedChangeIgnored, ZooKeeper, false, ["zk_watches"], "A server restores watches without comparing zxids.";
     ZkLocalSequence, ZooKeeper, false, ["zk_lock"], "Each connection numbers its sequential nodes itself.";
-    PredecessorMissed, Moments, false, ["one_owner", "linearizable_locks"], "A read of the claim before one's own looks only at the waiters.";
+    PredecessorMissed, Moments, false, ["one_owner", "linearizable_locks"], "A search for a claim's predecessor considers only the waiters.";
     PutProclaimsUnseen, Moments, false, ["told_in_time"], "A put that changes a leader's value wakes no observer.";
-    FirstAnswerForgotten, Moments, false, ["one_effect"], "A repeated write is forbidden, although its first attempt was done.";
+    FirstAnswerForgotten, Moments, false, ["one_effect"], "A retried write is denied, although its first attempt took effect.";
     NestedSessionUnchecked, Moments, false, ["terms"], "The state doesn't check the owners of sessions in nested transactions.";
     RefusalsMisplaced, Moments, false, ["one_effect"], "A full state gives several refusals of one entry to the wrong requests.";
     OnceMarkNotKept, Fleet(Once), false, ["once"], "The record of a finished run is deleted with its caller's session.";
@@ -133,8 +133,8 @@ pub const EXPECTED: &[Expected] = expected! {
     ReadJoinsRound, Moments, false, ["revision_order", "linearizable_keys"], "A read shares a confirmation that the leader gave before the read began.";
     LateClaimStays, Moments, false, ["queue_order"], "The client doesn't withdraw a lock request that arrives after the release.";
     OldestRevisionRefused, Moments, false, ["reads"], "A read at the oldest revision that is kept is refused as compacted.";
-    OldestVersionMissing, Moments, false, ["reads", "revision_order"], "A state from a snapshot answers for its oldest revision with the next one.";
-    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "Of two sessions that are renewed at exactly their deadline, the second counts as alive.";
+    OldestVersionMissing, Moments, false, ["reads", "revision_order"], "After a snapshot, a read at the oldest revision returns the next revision's data.";
+    ExpiredSessionRenewed, Moments, false, ["deadlines", "leases"], "When two sessions are renewed exactly at their deadline, the second one survives.";
     ExpiryWakesNobody, Moments, false, ["told_in_time"], "A grant that follows from an expiry doesn't wake the waiter.";
     RestoreKeepsWaiters, Moments, false, ["restores"], "A restore keeps waiting claims, with their old tokens.";
     RestoreWithoutJump, Moments, false, ["restores"], "A restore continues with the backup's revision.";
@@ -143,7 +143,7 @@ pub const EXPECTED: &[Expected] = expected! {
     LostSessionCounts, Moments, false, ["certainty", "one_effect"], "The client reports a lost session, although an earlier attempt may be done.";
     SnapshotProvesMembership, Mishaps, false, ["raft"], "A member that has lost its log takes part, because it has a snapshot.";
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
-    CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has called it.";
+    CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has contacted it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";
     RedisEndNotCompared, Redis, true, ["redis_linearizable"], "A Redis command's transaction doesn't compare the expiry times of its keys.";

@@ -58,14 +58,14 @@ pub fn work(arguments: &Arguments) -> ExitCode {
 fn scenario(arguments: &Arguments) -> bool {
     let name = arguments.scenario.as_deref().unwrap_or_default();
     let Some(scenario) = scenarios::by_name(name) else {
-        eprintln!("`{name}` is no scenario; --list names them");
+        eprintln!("`{name}` is no scenario; --list shows the valid names");
         return false;
     };
     let first = arguments.seed.unwrap_or(arguments.from);
     for seed in first..first.saturating_add(arguments.seeds) {
         let begun = Instant::now();
         match scenario.run(seed, arguments.bug) {
-            Ok(()) => println!("{name}, seed {seed}: as it should, in {:.1} s", begun.elapsed().as_secs_f64()),
+            Ok(()) => println!("{name}, seed {seed}: passed in {:.1} s", begun.elapsed().as_secs_f64()),
             Err(broken) => {
                 println!("{name}, seed {seed}: {}: {}", broken.checker, broken.what);
                 return false;
@@ -301,13 +301,13 @@ fn shrink(seed: u64, arguments: &Arguments, options: &Options) -> bool {
     };
     let (smallest, tried) = Shrink::run(first.schedule.clone(), SHRINK_TRIES_MAX, &mut fails, &mut told);
     println!(
-        "# Breaks `{checker}`. The smallest of {tried} that were tried, from seed {seed} with {} faults.",
+        "# Breaks `{checker}`. The smallest of {tried} schedules that were tried, from seed {seed} with {} faults.",
         first.schedule.faults.len()
     );
     print!("{smallest}");
     let outcome = run(seed, &Options { schedule: Some(smallest), ..options.clone() });
     print!("{}", failure_text(&outcome.history, seed, &outcome.verdict, &depends_on(arguments).join(" ")));
-    println!("The lines above, in a file: scripts/simulate --schedule FILE");
+    println!("To replay it, save the lines above in a file: scripts/simulate --schedule FILE");
     false
 }
 

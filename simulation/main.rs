@@ -92,7 +92,7 @@ fn profile(name: &str) -> Result<Profile, String> {
 
 fn bug(name: &str) -> Result<Bug, String> {
     let found = Bug::ALL.iter().find(|bug| bug.name() == name);
-    found.copied().ok_or_else(|| format!("`{name}` is no bug; --list names them"))
+    found.copied().ok_or_else(|| format!("`{name}` is no bug; --list shows the valid names"))
 }
 
 fn list() {
@@ -132,7 +132,7 @@ fn work(arguments: &Arguments) -> ExitCode {
 #[cfg(not(madsim))]
 fn work(arguments: &Arguments) -> ExitCode {
     let seed = arguments.seed.unwrap_or(arguments.from);
-    eprintln!("This program was built for the real world, and has nothing to simulate with.");
+    eprintln!("This program was built without the simulator.");
     eprintln!("Run `scripts/simulate --seed {seed}`: it builds the same sources with RUSTFLAGS=\"--cfg madsim\".");
     ExitCode::from(2)
 }

@@ -136,9 +136,11 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let ran = thread.spawn(move || drop(sender.send(one(&copy, &options, there))));
     let mut outcome = match ran.map(|_| ended.recv_timeout(REAL_TIME_MAX)) {
         Ok(Ok(outcome)) => outcome,
-        Ok(Err(RecvTimeoutError::Disconnected)) => nothing(schedule, "the thread of the world panicked outside of it"),
+        Ok(Err(RecvTimeoutError::Disconnected)) => {
+            nothing(schedule, "the world's thread panicked outside the simulation")
+        }
         Ok(Err(RecvTimeoutError::Timeout)) => endless(schedule, &recorder, &trace),
-        Err(error) => nothing(schedule, &format!("no thread for the world: {error}")),
+        Err(error) => nothing(schedule, &format!("can't start the world's thread: {error}")),
     };
     outcome.real = begun.elapsed();
     outcome
@@ -165,9 +167,9 @@ fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
     let history = History { end: at, complaints: trace.complaints(), ..recorder.finish() };
     let why = match history.conditions.is_empty() {
         // The world's thread has already taken the history for the checkers.
-        true => "its history is complete, and a checker comes to no end".to_owned(),
+        true => "its history is complete, but a checker doesn't finish".to_owned(),
         false => format!(
-            "the simulated clock stands still at {:.6} s: a task there never waits\nthe last that anybody said: {last}",
+            "the simulated clock stands still at {:.6} s: a task never yields\nlast line of the trace: {last}",
             moment.as_secs_f64()
         ),
     };
@@ -197,7 +199,7 @@ fn hear_panics() {
                 return before(info);
             }
             let at = TimeHandle::try_current().map_or(0, |time| nanoseconds(time.elapsed()));
-            let what = info.payload_as_str().unwrap_or("a panic without words");
+            let what = info.payload_as_str().unwrap_or("a panic without a message");
             let place = info.location().map(ToString::to_string).unwrap_or_default();
             // The first one counts: others may follow from it.
             PANIC.with_borrow_mut(|panic| {
@@ -235,11 +237,14 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     let (history, wrong) = match ended {
         Ok(ended) => ended,
         Err(_) => {
-            let (at, what) = panicked.unwrap_or((0, "a panic that nobody heard".to_owned()));
+            let (at, what) = panicked.unwrap_or((0, "a panic that the panic hook didn't record".to_owned()));
             let (checker, what) = match what.contains("time limit exceeded") {
                 true => {
                     let limit = limit.as_secs();
-                    ("no end", format!("the world isn't over after {limit} s: it waits for something that never comes"))
+                    (
+                        "no end",
+                        format!("the world isn't over after {limit} s: it waits for an event that never happens"),
+                    )
                 }
                 false => (NO_PANIC, what),
             };

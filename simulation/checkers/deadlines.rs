@@ -60,7 +60,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let meanwhile = |at: &Time| sent <= at && at <= acknowledged;
         if !renewed.get(session).is_some_and(|times| times.iter().any(meanwhile)) {
             let (from, to) = (time(*sent), time(*acknowledged));
-            let what = format!("session {session} was said to be renewed between {from} and {to}, and wasn't");
+            let what =
+                format!("session {session} got a renewal acknowledged between {from} and {to}, but wasn't renewed");
             findings.broken(*acknowledged, what);
         }
     }

@@ -59,7 +59,7 @@ fn last(facts: &Facts<'_>, findings: &mut Findings) {
     }
     for (key, found) in read {
         findings
-            .broken(history.end, format!("at the end {key} is {}, which the log never made", say_value(Some(found))));
+            .broken(history.end, format!("at the end {key} is {}, which the log never wrote", say_value(Some(found))));
     }
 }
 

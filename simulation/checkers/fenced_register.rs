@@ -64,8 +64,10 @@ fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
                 && *token < revision
         });
         if !owned {
-            let what =
-                format!("revision {revision} was made under token {token}, which was no owner's then: {}", say(call));
+            let what = format!(
+                "revision {revision} was written under token {token}, which was no owner's token at that time: {}",
+                say(call)
+            );
             findings.broken(facts.applied_at(index).unwrap_or(call.end), what);
         }
         writes.push((revision, *token, lock, key, call));

@@ -20,7 +20,7 @@ pub(super) fn accepts(check: super::Checker, history: &History) {
 /// Asserts that the checker reports a violation that contains `word`.
 pub(super) fn rejects(check: super::Checker, history: &History, word: &str) {
     let found = broken(check, history);
-    assert!(found.iter().any(|broken| broken.what.contains(word)), "nothing says {word:?}: {found:#?}");
+    assert!(found.iter().any(|broken| broken.what.contains(word)), "no finding contains {word:?}: {found:#?}");
 }
 
 pub(super) fn put(key: &str, value: &str) -> Action {

@@ -67,7 +67,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             if let Some(end) = ends.get(session).filter(|end| at < **end && !is_known_later(facts, *session, index)) {
                 findings.broken(
                     at,
-                    format!("session {session} expired at {}, and its lease went until {}", time(at), time(*end)),
+                    format!("session {session} expired at {}, but its lease lasted until {}", time(at), time(*end)),
                 );
             }
             if let (Some(from), Some(ttl_ms), true) = (renewed.remove(session), ttls.get(session), exact) {
@@ -201,20 +201,20 @@ mod tests {
 
     #[test]
     fn an_early_end_is_rejected() {
-        rejects(check, &session(Some(12)), "went until");
-        rejects(check, &session(Some(11)), "went until");
+        rejects(check, &session(Some(12)), "lasted until");
+        rejects(check, &session(Some(11)), "lasted until");
         // Clocks may run a little fast, and no more.
         let fast = History { drift_ppm_max: 100_000, ..session(Some(12)) };
         accepts(check, &fast);
         let fast = History { drift_ppm_max: 1_000, ..session(Some(12)) };
-        rejects(check, &fast, "went until");
+        rejects(check, &fast, "lasted until");
     }
 
     #[test]
     fn a_renewal_acknowledged_after_the_end_is_rejected() {
         let mut history = session(Some(14));
         history.renewals.push(Renewed { session: 7, ttl_ms: 10_000, sent: 15 * SECOND, acknowledged: 16 * SECOND });
-        rejects(check, &history, "went until");
+        rejects(check, &history, "lasted until");
     }
 
     #[test]
@@ -229,7 +229,7 @@ mod tests {
             history
         };
         accepts(check, &told_at(1_200 * MS));
-        rejects(check, &told_at(950 * MS), "went until");
+        rejects(check, &told_at(950 * MS), "lasted until");
     }
 
     #[test]

@@ -140,7 +140,7 @@ impl<'a> Gathered<'a> {
         let initial = (NONE, vec![0; self.loose.len()]);
         match search(&Key { loose: self.loose }, &timed, initial, STEPS_MAX) {
             Order::Legal => {}
-            Order::TooLong => findings.unknown(format!("{key}: no order in {STEPS_MAX} steps")),
+            Order::TooLong => findings.unknown(format!("{key}: the search found no order within {STEPS_MAX} steps")),
             Order::None { stuck, .. } => {
                 let call = calls[stuck];
                 let showed = match (&call.action, &call.ended) {

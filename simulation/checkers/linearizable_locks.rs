@@ -196,7 +196,7 @@ fn check_lock(
     }
     match search(&model, &timed, State::default(), STEPS_MAX) {
         Order::Legal => {}
-        Order::TooLong => findings.unknown(format!("{lock}: no order in {STEPS_MAX} steps")),
+        Order::TooLong => findings.unknown(format!("{lock}: the search found no order within {STEPS_MAX} steps")),
         Order::None { stuck, state } => {
             let (op, call, owners) = (&timed[stuck].op, calls[stuck], state.owners.keys().collect::<Vec<_>>());
             let what = format!(

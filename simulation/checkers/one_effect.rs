@@ -76,7 +76,7 @@ fn wrong(call: &Call, writes: &[(&str, &str)], by_value: &ByValue<'_>) -> Option
             made.map_or("not done".to_owned(), |made| format!("done in {made}"))
         )),
         (Ended::Ok(Answer::Unchanged { .. }) | Ended::Refused(_), Some(made)) => {
-            Some(format!("not done, it was said, and done in revision {made}"))
+            Some(format!("reported as not done, but done in revision {made}"))
         }
         _ => None,
     }

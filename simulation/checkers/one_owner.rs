@@ -53,7 +53,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let lock = locks.entry(name).or_default();
             let claim = &facts.claims[token];
             if claim.granted != Some(index) || claim.ended.is_some_and(|ended| ended < index) {
-                findings.broken(now, format!("{name}: token {token} was granted once more in entry {index}"));
+                findings.broken(now, format!("{name}: token {token} was granted again in entry {index}"));
             }
             lock.owners.insert(*token, claim.mode);
             lock.granted = Some((index, *token));

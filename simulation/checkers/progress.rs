@@ -18,7 +18,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let (what, from, last) = (&tried.what, time(tried.from), &tried.last);
         findings.broken(
             tried.from,
-            format!("{what} doesn't work, though all was mended by {from}; the last attempt said: {last}"),
+            format!("{what} doesn't work, although all faults were repaired by {from}; last error: {last}"),
         );
     }
 }

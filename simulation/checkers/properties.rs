@@ -280,18 +280,18 @@ const MISTAKES: &[(&str, &str, Mistake)] = &[
             .map(|call| call.ended = Ended::Ok(Answer::Wrote { revision: 1 }))
             .is_some()
     }),
-    ("a read is old", "revision_order", |history, random| {
+    ("a read is stale", "revision_order", |history, random| {
         let read = |call: &Call| read_something(call) && call.start > 1100 * MS;
         let old = |call: &mut Call| call.ended = Ended::Ok(Answer::Read { found: vec![], revision: 0 });
         some_call(history, random, read).map(old).is_some()
     }),
-    ("a read invents", "reads", |history, random| {
+    ("a read returns a value that was never written", "reads", |history, random| {
         let Some(call) = some_call(history, random, read_something) else { return false };
         let Ended::Ok(Answer::Read { found, .. }) = &mut call.ended else { return false };
         found[0].value = "invented".into();
         true
     }),
-    ("a linearizable list invents", "linearizable_keys", |history, random| {
+    ("a linearizable list returns data that was never written", "linearizable_keys", |history, random| {
         let list = |call: &Call| read_something(call) && matches!(call.action, Action::List { .. });
         let Some(call) = some_call(history, random, list) else { return false };
         let Ended::Ok(Answer::Read { found, .. }) = &mut call.ended else { return false };
@@ -313,11 +313,11 @@ const MISTAKES: &[(&str, &str, Mistake)] = &[
         let described = |call: &Call| matches!(call.ended, Ended::Ok(Answer::Queue { .. }));
         some_call(history, random, described).map(|call| call.ended = owners(&[999_999], 999)).is_some()
     }),
-    ("a token comes again", "tokens", |history, random| {
+    ("a token is reused", "tokens", |history, random| {
         let late = |call: &Call| matches!(call.action, Action::Acquire { .. }) && call.start > 1100 * MS;
         some_call(history, random, late).map(|call| call.ended = Ended::Ok(Answer::Token { token: 1 })).is_some()
     }),
-    ("a write under another's token", "fenced_register", |history, random| {
+    ("a write uses another owner's token", "fenced_register", |history, random| {
         let fenced = |call: &Call| matches!((&call.action, &call.ended), (Action::FencedPut { .. }, Ended::Ok(_)));
         let Some(call) = some_call(history, random, fenced) else { return false };
         let Action::FencedPut { token, .. } = &mut call.action else { return false };
@@ -368,9 +368,9 @@ fn every_mistake_is_found() {
             let found = broken(&history);
             assert!(
                 found.iter().any(|broken| broken.checker == *checker),
-                "{mistake}, seed {seed}: {checker} is silent: {found:#?}"
+                "{mistake}, seed {seed}: {checker} reports nothing: {found:#?}"
             );
         }
-        assert!(made > 2, "{mistake}: there was hardly a place for it");
+        assert!(made > 2, "{mistake}: too few seeds allowed this mistake");
     }
 }

@@ -59,8 +59,10 @@ fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String
                 _ => false,
             };
         match (open, owner) {
-            (true, false) => return Some(format!("token {token} waits, and nobody is in its way: {}", say(queue))),
-            (false, true) => return Some(format!("token {token} owns it, and it isn't its turn: {}", say(queue))),
+            (true, false) => {
+                return Some(format!("token {token} waits, although nobody is in its way: {}", say(queue)));
+            }
+            (false, true) => return Some(format!("token {token} owns it, although it isn't its turn: {}", say(queue))),
             _ => owners += usize::from(open),
         }
     }

@@ -139,7 +139,7 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
             let behind = log.entries.last_key_value().filter(|(last, _)| **last < log.committed);
             if let Some((last, _)) = behind.filter(|_| !installed(facts, log, log.committed)) {
                 let what = format!(
-                    "server {}: entry {} counts as committed, and its log ends with {last}",
+                    "server {}: entry {} counts as committed, but its log ends with {last}",
                     log.server, log.committed
                 );
                 findings.broken(log.at, what);
@@ -215,7 +215,7 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
         && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum))
     {
         let what = format!(
-            "entry {index} counts as committed on server {}, and no quorum has it on disk: {}",
+            "entry {index} counts as committed on server {}, but no quorum has it on disk: {}",
             newest.server,
             ends.join(", ")
         );

@@ -68,8 +68,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
     for told in differences.into_values() {
         let Difference { at, index, server, other, .. } = told;
-        let what =
-            format!("server {server} has got a snapshot of entry {index} that isn't what server {other} had then");
+        let what = format!(
+            "server {server} installed a snapshot of entry {index} that differs from the state of server {other} at that entry"
+        );
         findings.broken(*at, what + &lines(told));
     }
     let mut newest: Option<&Applied> = None;

@@ -27,7 +27,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         let Some(revision) = revision(call) else { continue };
         if wrote(call) {
             if let Some(other) = made.insert(revision, call) {
-                findings.broken(call.end, format!("one revision for two: {}; {}", say(other), say(call)));
+                findings.broken(call.end, format!("one revision for two writes: {}; {}", say(other), say(call)));
             }
             if revision <= newest.0 {
                 older(call, newest, findings);

@@ -32,10 +32,11 @@ fn log(facts: &Facts<'_>, findings: &mut Findings) {
         }
         for (name, session, token) in &entry.granted {
             if claims.insert(*token, (name, *session)).is_some_and(|other| other != (name.as_str(), *session)) {
-                findings.broken(at, format!("token {token} was given twice, at last for {name} in entry {index}"));
+                findings
+                    .broken(at, format!("token {token} was given twice, the second time for {name} in entry {index}"));
             }
             if *token > newest {
-                findings.broken(at, format!("token {token} of {name} is no revision that was made by entry {index}"));
+                findings.broken(at, format!("token {token} of {name} isn't a revision that was made by entry {index}"));
             }
             let before = latest.insert(name, *token);
             if let Some(before) = before.filter(|before| before >= token) {
@@ -67,7 +68,7 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
             // A session belongs to one client.
             (*name, *owner, other.client) != (lock, *session, call.client)
         }) {
-            findings.broken(call.end, format!("token {token} for two: {}; {}", say(other), say(call)));
+            findings.broken(call.end, format!("token {token} for two claims: {}; {}", say(other), say(call)));
         }
         let old_claim = earlier.get(&(lock.as_str(), *session)).is_some_and(|first| *first < call.start);
         if let Some((most, from)) = greatest.filter(|(most, _)| *most >= token && !old_claim) {

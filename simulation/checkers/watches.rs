@@ -61,17 +61,17 @@ impl Following<'_> {
 
     fn told(&mut self, at: u64, told: &Told) -> Result<(), String> {
         if self.over {
-            return Err(format!("told something after its end: {}", words::told(told)));
+            return Err(format!("received an item after its end: {}", words::told(told)));
         }
         let future = |revision| self.facts.newest_at(at).is_some_and(|newest| revision > newest);
         match told {
             Told::Snapshot { revision, .. } | Told::Progress { revision } if future(*revision) => {
-                Err(format!("revision {revision} was nowhere applied yet: {}", words::told(told)))
+                Err(format!("revision {revision} wasn't applied on any server yet: {}", words::told(told)))
             }
             Told::Snapshot { revision, found } => self.snapshot(*revision, found),
             Told::Progress { revision } => self.progress(*revision),
             Told::Events(events) => match events.iter().find(|event| future(event.revision)) {
-                Some(event) => Err(format!("nowhere applied yet: {}", words::version(event))),
+                Some(event) => Err(format!("not applied on any server yet: {}", words::version(event))),
                 None => self.events(events),
             },
             Told::Compacted { oldest } => {
@@ -90,7 +90,7 @@ impl Following<'_> {
             return Err("a snapshot that it didn't ask for".to_owned());
         }
         if self.next.is_some_and(|next| revision + 1 < next) {
-            return Err(format!("a snapshot of revision {revision}, which is older than what it was told"));
+            return Err(format!("a snapshot of revision {revision}, which is older than what it had received"));
         }
         let expected = reads::state(self.facts, &self.watch.prefix, revision);
         if !reads::same(found, &expected) {
@@ -120,7 +120,7 @@ impl Following<'_> {
             return Err("events before the snapshot".to_owned());
         }
         if let Some(again) = events.iter().find(|event| self.next.is_some_and(|next| event.revision < next)) {
-            return Err(format!("told once more, or too old: {}", words::version(again)));
+            return Err(format!("received once more, or too old: {}", words::version(again)));
         }
         if let Some(pair) = events.windows(2).find(|pair| pair[0].revision > pair[1].revision) {
             return Err(format!("out of order: {}, {}", words::version(&pair[0]), words::version(&pair[1])));
@@ -293,8 +293,8 @@ mod tests {
     fn uncommitted_and_early_events_are_rejected() {
         rejects(check, &from_one(vec![one(), Told::Events(vec![v(2, "a/1", "?")])]), "ever committed");
         rejects(check, &from_one(vec![Told::Events(vec![v(1, "a/1", "?")])]), "ever committed");
-        rejects(check, &watched(1, false, vec![(9, one())], false), "nowhere applied");
-        rejects(check, &watched(1, false, vec![(15, one()), (25, progress(3))], false), "nowhere applied");
+        rejects(check, &watched(1, false, vec![(9, one())], false), "applied on any server");
+        rejects(check, &watched(1, false, vec![(15, one()), (25, progress(3))], false), "applied on any server");
     }
 
     #[test]

@@ -38,8 +38,8 @@ pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &s
     }
     let options = if options.is_empty() { String::new() } else { format!(" {options}") };
     text.push_str(&format!("\nRun it again:              scripts/simulate --seed {seed}{options}\n"));
-    text.push_str(&format!("With all that happens:     scripts/simulate --seed {seed}{options} --trace\n"));
-    text.push_str(&format!("The fewest faults for it:  scripts/simulate --shrink {seed}{options}\n"));
+    text.push_str(&format!("With the full trace:       scripts/simulate --seed {seed}{options} --trace\n"));
+    text.push_str(&format!("Find the fewest faults:    scripts/simulate --shrink {seed}{options}\n"));
     text
 }
 
@@ -125,7 +125,7 @@ fn complaints(history: &History, at: Time) -> String {
         let what = shortened(&one.what);
         text.push_str(&format!("  {}: {} times since {:.3} s: {what}\n", one.server, one.times, seconds(one.first)));
     }
-    if text.is_empty() { text } else { format!("\nWhat they warn of\n{text}") }
+    if text.is_empty() { text } else { format!("\nTheir warnings\n{text}") }
 }
 
 /// Lists the nearby events that relate to the violation.

@@ -26,7 +26,11 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         let told = once(&world, cut_ms).await;
         half_done += u32::from(told.map_err(|why| format!("power cut after {cut_ms} ms: {why}"))?);
     }
-    if half_done == 0 { Err("no cut came in the middle of a change: choose other moments".to_owned()) } else { Ok(()) }
+    if half_done == 0 {
+        Err("no power cut interrupted a change of voters: choose other delays".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 /// Returns true if the change was half done when its leader died.
@@ -68,7 +72,7 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     };
     let half_done = !whole(world);
     let looking = world.clone();
-    until("the change to be whole", || {
+    until("the change of voters to finish", || {
         let whole = whole(&looking);
         async move { if whole { Ok(()) } else { Err("there are two groups of voters".to_owned()) } }
     })

@@ -84,7 +84,7 @@ async fn nothing_is_acknowledged(old: u64) -> Result<bool, String> {
     }
     let stale = client.kv().get_with(GetOptions::key("before").stale()).await.map_err(said)?;
     if stale.kvs.is_empty() {
-        return Err("what was there before the cut can't be read as it was".to_owned());
+        return Err("data from before the cut can't be read back unchanged".to_owned());
     }
     Ok(refused)
 }
@@ -93,7 +93,7 @@ async fn during(outside: Outside) -> Result<Outside, String> {
     let Outside { client, guard } = &outside;
     client.kv().put("during", "x").await.map_err(said)?;
     if !guard.is_valid() {
-        return Err("the lock was lost, though a majority was there and its session is long".to_owned());
+        return Err("the lock was lost, although a majority was available and the session's TTL is long".to_owned());
     }
     fenced(client, guard.token(), "second").await?;
     let taken = client.lock("lock").try_acquire().await;
@@ -129,7 +129,7 @@ async fn after(outside: Outside, refused: bool) -> Result<(), String> {
 
 /// Checks that the first transfer makes the old leader lead again.
 async fn hand_over(servers: Vec<u64>, heir: u64) -> Result<(), String> {
-    until("the heir to have the log", || same_index(servers.clone())).await?;
+    until("the next leader to catch up", || same_index(servers.clone())).await?;
     let cluster = client(&servers, DEADLINE)?.cluster();
     let leader = cluster.transfer_leader(Some(heir)).await.map_err(said)?;
     info!(leader, "handed over");

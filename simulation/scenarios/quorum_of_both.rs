@@ -69,7 +69,7 @@ async fn once(world: &World, round: usize, cut_ms: u64) -> Result<(), String> {
         return Err(format!("both sides acknowledged writes: {here:?} and {there:?}"));
     }
     if !there.is_empty() {
-        return Err(format!("two of four, or one of three, acknowledged {there:?}"));
+        return Err(format!("a side without a majority acknowledged {there:?}"));
     }
     if !here.is_empty() && cut_ms == 0 {
         return Err(format!("two of four old voters acknowledged {here:?}"));

@@ -77,7 +77,7 @@ async fn caught_up(all: Vec<u64>, follower: u64) -> Result<(), String> {
     for id in &all {
         newest = newest.max(crate::world::status(*id).await?.applied_index);
     }
-    until("it to catch up", || async {
+    until("the follower to catch up", || async {
         let applied = crate::world::status(follower).await?.applied_index;
         if applied >= newest { Ok(()) } else { Err(format!("it has applied {applied} of {newest}")) }
     })

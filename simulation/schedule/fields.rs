@@ -73,7 +73,7 @@ pub enum Of {
 }
 
 fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("`{word}` is no number of the right size"))
+    word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }
 
 /// Halves a number, down to 1.

@@ -135,7 +135,7 @@ async fn damage_outlasts_a_short_fault_while_another_needs_it() {
     assert_eq!(target.broken(), ["pause of Server(2)"]);
     injector.end();
     injector.settle().await;
-    assert_eq!(target.broken(), ["pause of Server(2)"], "once faults are over, none mends what it broke");
+    assert_eq!(target.broken(), ["pause of Server(2)"], "after the end of the faults, no fault repairs its own damage");
     injector.mend_all().await;
     assert_eq!(target.broken(), [""; 0]);
 }
@@ -147,7 +147,7 @@ async fn a_majority_is_mended_and_the_rest_stays_down() {
     until(|| target.effects().contains_key("blackout")).await;
     injector.end();
     injector.settle().await;
-    assert_eq!(target.down.lock().unwrap().len(), 3, "nobody is started once faults are over");
+    assert_eq!(target.down.lock().unwrap().len(), 3, "no server is started after the end of the faults");
     let core = injector.mend_core().await;
     assert_eq!((core.len(), target.down.lock().unwrap().len()), (2, 1));
     assert!(core.iter().all(|server| target.is_up(*server)));

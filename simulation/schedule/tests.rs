@@ -88,11 +88,11 @@ fn a_malformed_schedule_is_refused_with_its_line() {
         ("seed 1\n1 at 5 kill whom=2 kept=nothing", "line 2: no `down_ms=`"),
         ("1 at 5 kill whom=2 kept=nothing down_ms=1 up_ms=2", "line 1: kill has no `up_ms`"),
         ("1 at 5 tickle whom=2", "line 1: `tickle` is no fault"),
-        ("1 on full-moon 3 after 0 add", "line 1: `full-moon` is nothing that happens"),
-        ("1 on led 3 add", "line 1: `on led 3 add` is no moment"),
+        ("1 on full-moon 3 after 0 add", "line 1: `full-moon` is no known event"),
+        ("1 on led 3 add", "line 1: `on led 3 add` is no trigger"),
         ("1 at 5 pause whom=somebody ms=1", "line 1: whom: `somebody` is no server"),
         ("profile cosy", "line 1: `cosy` is no profile"),
-        ("1", "line 1: `` is no moment"),
+        ("1", "line 1: `` is no trigger"),
         ("seed", "line 1: `seed` has no value"),
     ];
     for (text, expected) in wrong {

@@ -74,10 +74,10 @@ impl FromStr for When {
             ["at", ms] => Ok(When::At(number(ms)?)),
             ["on", name, nth, "after", delay] => {
                 let known = happenings().find(|happening| happening_name(*happening) == name);
-                let happening = known.ok_or_else(|| format!("`{name}` is nothing that happens"))?;
+                let happening = known.ok_or_else(|| format!("`{name}` is no known event"))?;
                 Ok(When::On { happening, nth: number(nth)?, delay_ms: number(delay)? })
             }
-            _ => Err(format!("`{text}` is no moment: `at MS` or `on WHAT NTH after MS`")),
+            _ => Err(format!("`{text}` is no trigger: expected `at MS` or `on WHAT NTH after MS`")),
         }
     }
 }
@@ -170,5 +170,5 @@ impl Schedule {
 }
 
 fn number<T: FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("`{word}` is no number of the right size"))
+    word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }

@@ -53,7 +53,7 @@ where
             Err(last) => last,
         };
         if time.elapsed() - begun > TIMEOUT {
-            return Err(format!("waited {TIMEOUT:?} for {what}; the last look said: {last}"));
+            return Err(format!("waited {TIMEOUT:?} for {what}; last error: {last}"));
         }
         madsim::time::sleep(POLL_INTERVAL).await;
     }

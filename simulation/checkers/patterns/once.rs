@@ -24,7 +24,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for Noted { at, process, note, .. } in &facts.history.patterns {
         match note {
             Note::OnceDone { run, .. } if done_at.get(run.as_str()).is_none_or(|done| done > at) => {
-                findings.broken(*at, format!("process {process} was told that {run} is done, and its mark isn't"));
+                findings.broken(*at, format!("process {process} was told that {run} is done, but its mark isn't set"));
             }
             Note::OnceDone { run, is_own: true } => {
                 if let Some(first) = winners.insert(run, process) {

@@ -33,7 +33,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut all = owned.concat();
     all.sort_unstable();
     if !all.into_iter().eq(0..count) {
-        findings.broken(at, format!("not each of {count} shares has one owner after the faults: {owned:?}"));
+        findings.broken(at, format!("some of the {count} shares lack a single owner after the faults: {owned:?}"));
     }
     if owned.iter().any(|one| owned.iter().any(|other| one.len() > other.len() + 1)) {
         findings.broken(at, format!("the shares are uneven after the faults: {owned:?}"));
@@ -61,8 +61,8 @@ mod tests {
     fn a_bad_spread_is_rejected() {
         let end = |all: [&[u32]; 2]| noted(all.map(|own| (9, 1, Note::FinalShares { count: 3, shares: own.into() })));
         accepts(check, &end([&[0, 2], &[1]]));
-        rejects(check, &end([&[0], &[1]]), "one owner");
-        rejects(check, &end([&[0, 2], &[1, 2]]), "one owner");
+        rejects(check, &end([&[0], &[1]]), "single owner");
+        rejects(check, &end([&[0, 2], &[1, 2]]), "single owner");
         rejects(check, &end([&[0, 1, 2], &[]]), "uneven");
     }
 }

@@ -274,7 +274,7 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
     };
     let (said, all) = (list(&answered), list(&expected));
     Err(format!(
-        "a range has [{all}] of {count}, more: {more}; and it was told [{said}] of {}, more: {}",
+        "a range has [{all}] of {count}, more: {more}; but it was told [{said}] of {}, more: {}",
         answer.count, answer.more
     ))
 }

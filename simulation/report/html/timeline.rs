@@ -73,7 +73,7 @@ const KEY: &str = "<div class=\"key\">\
 fill=\"hsl(20 80% 55%)\"/></svg>sides of a partition</span>\
 <span><svg width=\"22\" height=\"12\"><rect width=\"22\" height=\"6\" fill=\"var(--warn)\"/></svg>some links cut</span>\
 <span>A lock's bar is its owner by the log, the thin line under it what its client believed, both in the client's colour. \
-Everything tells more under the pointer.</span></div>\n";
+Hover over an item for details.</span></div>\n";
 
 const PATTERNS: &str = "<defs><pattern id=\"paused\" width=\"6\" height=\"6\" patternUnits=\"userSpaceOnUse\" patternTransform=\"rotate(45)\">\
 <rect width=\"6\" height=\"6\" fill=\"var(--up)\"/><rect width=\"3\" height=\"6\" fill=\"var(--soft)\"/></pattern></defs>\n";

@@ -103,7 +103,7 @@ async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     let until = tokio::time::Instant::now() + worker.time(20.0, 8_000.0);
     let owner = Owner { name: wanted.lock.clone().into(), token };
     while tokio::time::Instant::now() < until && wanted.session.is_valid() && !worker.stopped() {
-        let answer = worker.direct_caller().read(owner.clone()).await;
+        let answer = worker.new_direct_caller().read(owner.clone()).await;
         if answer.is_ok_and(|answer| answer.owner) {
             return true;
         }

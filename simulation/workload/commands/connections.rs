@@ -72,7 +72,7 @@ async fn open(worker: &mut Worker) -> Option<Connected> {
 /// Renews the session. Returns false if it has ended, or the outcome is unknown.
 async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     let (id, sent) = (connected.id, worker.recorder().now());
-    let renewed = worker.direct_caller().ask(move |service| async move { service.renew_attached(id).await }).await;
+    let renewed = worker.new_direct_caller().ask(move |service| async move { service.renew_attached(id).await }).await;
     let lives = renewed.is_ok_and(|ttl_ms| ttl_ms == Some(connected.ttl_ms));
     if lives {
         worker.recorder().renewed(id.0, connected.ttl_ms, sent);
@@ -105,18 +105,12 @@ async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
 /// Sends a group, and waits for it unless the session moves. Sometimes a second group races the
 /// first, which no protocol does, to test that the state keeps their order.
 async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
-    let (direct_caller, mut groups) = (worker.direct_caller(), Vec::new());
+    let (caller, mut groups) = (worker.new_direct_caller(), Vec::new());
     for _ in 0..if worker.chance(0.3) { 2 } else { 1 } {
         let values: Vec<String> = (0..=worker.below(4)).map(|_| worker.value()).collect();
         let first = RequestId { session: connected.id, sequence: connected.next };
         connected.next += values.len() as u64;
-        let group = Group {
-            direct_caller: direct_caller.clone(),
-            me: worker.me(),
-            first,
-            connection: connected.connection,
-            values,
-        };
+        let group = Group { caller: caller.clone(), me: worker.me(), first, connection: connected.connection, values };
         groups.push(tokio::spawn(group.record()));
     }
     if !moves {
@@ -126,7 +120,7 @@ async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
 }
 
 struct Group {
-    direct_caller: DirectCaller,
+    caller: DirectCaller,
     me: ClientId,
     first: RequestId,
     connection: u64,
@@ -142,9 +136,7 @@ impl Group {
             let put = Put::new(key.clone(), value.clone());
             commands.push(Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }));
             let terms = Terms::Order { session: self.first.session.0, connection: self.connection, sequence };
-            calls.push(
-                self.direct_caller.world.recorder().call(self.me, Action::PutOn { terms, key: key.clone(), value }),
-            );
+            calls.push(self.caller.world.recorder().call(self.me, Action::PutOn { terms, key: key.clone(), value }));
         }
         // Calls that get no result are dropped, and so recorded as unknown.
         for (call, ended) in calls.into_iter().zip(self.send(commands).await) {
@@ -160,7 +152,7 @@ impl Group {
                 Err(error) if attempt == 0 => ended(&error),
                 _ => Ended::Unknown,
             };
-            match self.direct_caller.write_in_order(commands.clone(), self.first, self.connection).await {
+            match self.caller.write_in_order(commands.clone(), self.first, self.connection).await {
                 Ok(done) => return done.replies.into_iter().map(result).collect(),
                 Err(Ended::Refused(why)) if !matches!(why.as_str(), "PredecessorMissing" | UNAVAILABLE) => break,
                 Err(_) => tokio::time::sleep(AGAIN_AFTER).await,

@@ -124,12 +124,12 @@ fn written(reply: CallResult<Reply>) -> Ended {
 
 impl Worker {
     /// Returns a handle to a random server.
-    fn direct_caller(&mut self) -> DirectCaller {
+    fn new_direct_caller(&mut self) -> DirectCaller {
         let server = self.any_server().unwrap_or(1);
         DirectCaller { world: self.common.testbed.clone(), server, principal: "", patience: self.deadline() }
     }
 
     pub(super) async fn propose(&mut self, command: Command) -> CallResult<Reply> {
-        self.direct_caller().write(command, None).await
+        self.new_direct_caller().write(command, None).await
     }
 }

@@ -94,16 +94,16 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         let put = Put::new(key.clone(), value.clone());
         let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
         // The anonymous user opened the session, and may do everything.
-        let direct_caller = match id {
-            Some(_) => worker.direct_caller(),
-            None => DirectCaller { principal: WRITER, ..worker.direct_caller() },
+        let caller = match id {
+            Some(_) => worker.new_direct_caller(),
+            None => DirectCaller { principal: WRITER, ..worker.new_direct_caller() },
         };
         let action = match id {
             Some(id) => Action::Put { key, value, session: id.session.0 },
             None => Action::PutOn { terms: Terms::Allowed, key, value },
         };
         let call = worker.recorder().call(worker.me(), action);
-        call.end(written(direct_caller.write(command, id).await));
+        call.end(written(caller.write(command, id).await));
         // Keep some writes in flight whenever the rules change.
         if worker.chance(0.3) {
             worker.pause().await;

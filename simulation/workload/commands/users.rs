@@ -19,8 +19,8 @@ use crate::{
 /// Long enough for the pause before a repetition.
 const TTL_MS: u64 = 6_000;
 
-fn asking_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
-    DirectCaller { principal, ..worker.direct_caller() }
+fn caller_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
+    DirectCaller { principal, ..worker.new_direct_caller() }
 }
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.
@@ -28,9 +28,8 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
     // Sessions that are opened earlier have no owner.
     worker.stop().or(worker.common.enforced.wait()).await;
     while !worker.stopped() {
-        let direct_caller = asking_as(&mut worker, WRITER);
-        let opened =
-            direct_caller.ask(|service| async move { service.open_session(TTL_MS, WRITER.to_owned(), None).await });
+        let caller = caller_as(&mut worker, WRITER);
+        let opened = caller.ask(|service| async move { service.open_session(TTL_MS, WRITER.to_owned(), None).await });
         if let Ok(session) = opened.await {
             worker.common.users_session.store(session.0, Ordering::Relaxed);
             for sequence in 1.. {
@@ -49,12 +48,12 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
     let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });
     let call = worker.recorder().call(worker.me(), Action::PutOn { terms: Terms::Allowed, key, value });
-    let first = written(asking_as(worker, WRITER).write(command.clone(), Some(id)).await);
+    let first = written(caller_as(worker, WRITER).write(command.clone(), Some(id)).await);
     let pause = worker.time(50.0, 1_500.0);
     worker.stop().sleep(pause).await;
-    let second = written(asking_as(worker, WRITER).write(command, Some(id)).await);
-    let direct_caller = asking_as(worker, WRITER);
-    let renewed = direct_caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
+    let second = written(caller_as(worker, WRITER).write(command, Some(id)).await);
+    let caller = caller_as(worker, WRITER);
+    let renewed = caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
     let lives = renewed.is_ok_and(|ttls| ttls.iter().all(Option::is_some));
     // A session that lives remembers the first attempt, unless that is still on its way.
     let is_final = lives && first != Ended::Unknown && second == Ended::Refused(FORBIDDEN.to_owned());
@@ -84,7 +83,7 @@ pub(in crate::workload) async fn intruder(mut worker: Worker) {
         }
         let action = Action::PutOn { terms: Terms::Foreign { session: session.0 }, key, value };
         let call = worker.recorder().call(worker.me(), action);
-        let ended = written(asking_as(&mut worker, INTRUDER).write(Command::Txn(txn), id).await);
+        let ended = written(caller_as(&mut worker, INTRUDER).write(Command::Txn(txn), id).await);
         if matches!(&ended, Ended::Refused(why) if why == "SessionForeign") {
             hit(marks::FOREIGN_SESSION_REFUSED);
         }

@@ -63,8 +63,8 @@ async fn acquire(worker: &mut Worker, locks: &[Wanted], session_id: u64, attempt
     };
     let locks = locks.iter().map(member).collect();
     let question = LockAcquireAllRequest { session_id, suffix: SUFFIX, locks, attempt, ..Default::default() };
-    let grpc_caller = worker.new_grpc_caller();
-    let answer = grpc_caller
-        .ask(question, |channel, request| async move { LockClient::new(channel).acquire_all(request).await });
+    let caller = worker.new_grpc_caller();
+    let answer =
+        caller.ask(question, |channel, request| async move { LockClient::new(channel).acquire_all(request).await });
     Some(answer.await.ok()?.claims.iter().map(|claim| claim.token).collect())
 }

@@ -18,10 +18,10 @@ use crate::{
 pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
     let (lock, value) = (String::from_utf8_lossy(&leader.name).into_owned(), worker.value());
     let action = Action::Proclaim { lock, token: leader.rev.unsigned_abs(), value: value.clone() };
-    let (call, grpc_caller) = (worker.recorder().call(worker.me(), action), worker.new_grpc_caller());
+    let (call, caller) = (worker.recorder().call(worker.me(), action), worker.new_grpc_caller());
     let is_done = if worker.chance(0.5) {
         let question = ProclaimRequest { leader: Some(leader), value: value.into() };
-        let done = grpc_caller.ask(question, |channel, request| async move {
+        let done = caller.ask(question, |channel, request| async move {
             v3electionpb::election_client::ElectionClient::new(channel).proclaim(request).await
         });
         done.await.is_ok()
@@ -30,8 +30,7 @@ pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
             PutRequest { key: leader.key.clone(), value: value.into(), lease: leader.lease, ..Default::default() };
         let success = vec![RequestOp { request: Some(Request::RequestPut(put)) }];
         let question = TxnRequest { compare: vec![created_in(leader.key, leader.rev)], success, failure: Vec::new() };
-        let done =
-            grpc_caller.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await });
+        let done = caller.ask(question, |channel, request| async move { KvClient::new(channel).txn(request).await });
         done.await.is_ok_and(|done| done.succeeded)
     };
     if is_done {
@@ -43,20 +42,18 @@ pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
 pub(in crate::workload) async fn listener(mut worker: Worker) {
     while !worker.stopped() {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));
-        let (grpc_caller, life, observer) =
-            (worker.new_grpc_caller(), worker.time(2_000.0, 30_000.0), worker.rng.random());
-        worker.stop().or(tokio::time::timeout(life, listen(&worker, grpc_caller, election, observer))).await;
+        let (caller, life, observer) = (worker.new_grpc_caller(), worker.time(2_000.0, 30_000.0), worker.rng.random());
+        worker.stop().or(tokio::time::timeout(life, listen(&worker, caller, election, observer))).await;
         let pause = worker.time(100.0, 1_000.0);
         worker.stop().sleep(pause).await;
     }
 }
 
-async fn listen(worker: &Worker, grpc_caller: GrpcCaller, election: String, observer: u64) -> Result<(), Status> {
+async fn listen(worker: &Worker, caller: GrpcCaller, election: String, observer: u64) -> Result<(), Status> {
     let (recorder, client) = (worker.recorder(), worker.me());
-    let _waiting =
-        recorder.wait(client, Some(grpc_caller.server), Awaited::Leader { election: election.clone(), observer });
+    let _waiting = recorder.wait(client, Some(caller.server), Awaited::Leader { election: election.clone(), observer });
     let question = ElectionObserveRequest { name: election.clone().into() };
-    let mut views = ElectionClient::new(grpc_caller.channel()?).observe(question).await?.into_inner();
+    let mut views = ElectionClient::new(caller.channel()?).observe(question).await?.into_inner();
     while let Some(view) = views.message().await? {
         let revision = view.header.unwrap_or_default().revision;
         let leader = view.leader.as_ref().map(|leader| leader.token);

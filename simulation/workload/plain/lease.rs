@@ -66,10 +66,10 @@ impl Lease {
     /// Requests a lease with this TTL.
     pub(super) async fn grant(worker: &mut Worker, seconds: u64) -> Result<Self, Status> {
         let testbed = worker.common.testbed.clone();
-        let (api, grpc_caller, sent) = (Api::any(worker), worker.new_grpc_caller(), Sent::now(&testbed));
+        let (api, caller, sent) = (Api::any(worker), worker.new_grpc_caller(), Sent::now(&testbed));
         let (id, ttl) = match api {
-            Api::Etcd => grpc_caller.grant(seconds).await?,
-            Api::Own => grpc_caller.open(Duration::from_secs(seconds)).await?,
+            Api::Etcd => caller.grant(seconds).await?,
+            Api::Own => caller.open(Duration::from_secs(seconds)).await?,
         };
         let until = Arc::new(AtomicU64::new(sent.answered(id, ttl)));
         let first = worker.rng.random_range(0..4);
@@ -82,10 +82,10 @@ impl Lease {
     }
 
     /// Ends the lease in the cluster.
-    pub(super) async fn revoke(self, api: Api, grpc_caller: GrpcCaller) -> Result<(), Status> {
+    pub(super) async fn revoke(self, api: Api, caller: GrpcCaller) -> Result<(), Status> {
         match api {
-            Api::Etcd => grpc_caller.revoke(self.id).await,
-            Api::Own => grpc_caller.close(self.id).await,
+            Api::Etcd => caller.revoke(self.id).await,
+            Api::Own => caller.close(self.id).await,
         }
     }
 }
@@ -103,8 +103,8 @@ async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, 
         tokio::time::sleep(pause).await;
         let (servers, sent) = (testbed.servers(), Sent::now(&testbed));
         let Some(server) = servers.get(turn % servers.len().max(1)) else { continue };
-        let grpc_caller = GrpcCaller { server: *server, patience: ttl / 4 };
-        let answer = if turn % 4 < 2 { grpc_caller.keep_alive(id).await } else { grpc_caller.renew_once(id).await };
+        let caller = GrpcCaller { server: *server, patience: ttl / 4 };
+        let answer = if turn % 4 < 2 { caller.keep_alive(id).await } else { caller.renew_once(id).await };
         // After a failure, another server is asked soon.
         pause = if matches!(answer, Ok(Some(_))) { ttl / 3 } else { ttl / 20 };
         // The worker may have acted on a lease that had run out.

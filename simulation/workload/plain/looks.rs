@@ -37,13 +37,13 @@ async fn locks(worker: &mut Worker) {
     let (mut after, mut goes_on) = (String::new(), true);
     while goes_on && !worker.stopped() {
         let look = Look::Locks { prefix: prefix.clone(), after: after.clone(), limit };
-        let listed = shown(worker, look, |grpc_caller, fresh| grpc_caller.locks(prefix.clone(), after, limit, fresh));
+        let listed = shown(worker, look, |caller, fresh| caller.locks(prefix.clone(), after, limit, fresh));
         let Some(page) = listed.await else { return };
         let Some((lock, token)) = page.items.into_iter().next_back() else { return };
         (after, goes_on) = (lock.clone(), page.goes_on);
         if worker.chance(0.5) {
             let look = Look::Owner { lock: lock.clone(), token };
-            shown(worker, look, |grpc_caller, fresh| grpc_caller.owner(lock, token, fresh)).await;
+            shown(worker, look, |caller, fresh| caller.owner(lock, token, fresh)).await;
         }
     }
 }
@@ -54,12 +54,12 @@ async fn sessions(worker: &mut Worker) {
     let (mut after, mut goes_on) = (0, true);
     while goes_on && !worker.stopped() {
         let look = Look::Sessions { after, limit };
-        let listed = shown(worker, look, |grpc_caller, fresh| grpc_caller.sessions(after, limit, fresh));
+        let listed = shown(worker, look, |caller, fresh| caller.sessions(after, limit, fresh));
         let Some(page) = listed.await else { return };
         let Some(session) = page.items.last().copied() else { return };
         (after, goes_on) = (session, page.goes_on);
         if worker.chance(0.5) {
-            shown(worker, Look::Keys { session }, |grpc_caller, fresh| grpc_caller.keys(session, fresh)).await;
+            shown(worker, Look::Keys { session }, |caller, fresh| caller.keys(session, fresh)).await;
         }
     }
 }
@@ -67,9 +67,9 @@ async fn sessions(worker: &mut Worker) {
 /// Asks one server for its own status, or for that of all members.
 async fn members(worker: &mut Worker) {
     let question = ClusterStatusRequest { local: worker.chance(0.5) };
-    let grpc_caller = worker.new_grpc_caller();
+    let caller = worker.new_grpc_caller();
     let response =
-        grpc_caller.ask(question, |channel, request| async move { ClusterClient::new(channel).status(request).await });
+        caller.ask(question, |channel, request| async move { ClusterClient::new(channel).status(request).await });
     let Ok(response) = response.await else { return };
     let recorder = worker.recorder();
     for status in response.members.iter().filter(|status| status.reachable) {

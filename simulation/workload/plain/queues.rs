@@ -99,10 +99,8 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
                 worker.stop().sleep(pause).await;
                 // The lock must pass on while a waiter's member is cut off.
                 let any = worker.new_grpc_caller();
-                let grpc_caller = GrpcCaller { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
-                if worker.stopped()
-                    || worker.chance(0.03)
-                    || !give_back(&mut worker, grpc_caller, way, &place, &lease).await
+                let caller = GrpcCaller { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
+                if worker.stopped() || worker.chance(0.03) || !give_back(&mut worker, caller, way, &place, &lease).await
                 {
                     break;
                 }
@@ -163,8 +161,8 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
         }
     }
     claims::hold(worker, &place.name, place.token, || lease.is_valid()).await;
-    let grpc_caller = worker.new_grpc_caller();
-    give_back(worker, grpc_caller, way, &place, lease).await
+    let caller = worker.new_grpc_caller();
+    give_back(worker, caller, way, &place, lease).await
 }
 
 /// Takes a lock or leads, and records it. Returns `None` if a try found the lock taken. After an
@@ -184,9 +182,9 @@ async fn take(
         only_if_free: way == Way::TryAcquire,
     };
     let open = worker.recorder().call(worker.me(), action);
-    let grpc_caller = GrpcCaller { patience, ..worker.new_grpc_caller() };
+    let caller = GrpcCaller { patience, ..worker.new_grpc_caller() };
     let place = Place { key: format!("{name}/{:x}", lease.id), name, token: 0 };
-    let waited = worker.stop().or(wait(worker, grpc_caller, way, place, lease)).await;
+    let waited = worker.stop().or(wait(worker, caller, way, place, lease)).await;
     match waited.unwrap_or_else(|| Err(Status::cancelled("the work is over"))) {
         Ok(place) => {
             open.end(Ended::Ok(Answer::Token { token: place.token }));
@@ -201,41 +199,35 @@ async fn take(
 }
 
 /// Waits for the ownership of a name.
-async fn wait(
-    worker: &Worker,
-    grpc_caller: GrpcCaller,
-    way: Way,
-    place: Place,
-    lease: &Lease,
-) -> Result<Place, Status> {
+async fn wait(worker: &Worker, caller: GrpcCaller, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
     let (name, session, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
     let awaited = Awaited::Grant { lock: place.name.clone(), session };
     let is_notified = !matches!(way, Way::Transactions | Way::Predecessor);
-    let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(grpc_caller.server), awaited));
+    let waiting = is_notified.then(|| worker.recorder().wait(worker.me(), Some(caller.server), awaited));
     let token = match way {
-        Way::Acquire => grpc_caller.acquire(name, session).await?.cast_signed(),
-        Way::TryAcquire => grpc_caller.try_acquire(name, session).await?.cast_signed(),
-        Way::Campaign => grpc_caller.campaign(name, session).await?.cast_signed(),
+        Way::Acquire => caller.acquire(name, session).await?.cast_signed(),
+        Way::TryAcquire => caller.try_acquire(name, session).await?.cast_signed(),
+        Way::Campaign => caller.campaign(name, session).await?.cast_signed(),
         Way::LockService => {
             let question = LockRequest { name, lease };
-            let locked = grpc_caller
+            let locked = caller
                 .ask(question, |channel, request| async move { LockClient::new(channel).lock(request).await })
                 .await?;
             drop(waiting);
-            grpc_caller.creation(locked.key).await?
+            caller.creation(locked.key).await?
         }
         Way::ElectionService => {
             let question = CampaignRequest { name, lease, value: "etcd".into() };
-            let won = grpc_caller
+            let won = caller
                 .ask(question, |channel, request| async move { ElectionClient::new(channel).campaign(request).await })
                 .await?;
             won.leader.unwrap_or_default().rev
         }
         Way::Transactions => {
-            let created = grpc_caller.create(&place.key, lease).await?;
+            let created = caller.create(&place.key, lease).await?;
             let first = || end_of_queue(&place.name, SortOrder::Ascend);
-            let until = tokio::time::Instant::now() + grpc_caller.patience;
-            while grpc_caller.range(first()).await?.is_none_or(|first| first.key != place.key) {
+            let until = tokio::time::Instant::now() + caller.patience;
+            while caller.range(first()).await?.is_none_or(|first| first.key != place.key) {
                 if tokio::time::Instant::now() > until {
                     return Err(Status::deadline_exceeded("somebody else has the lock"));
                 }
@@ -244,11 +236,10 @@ async fn wait(
             created
         }
         Way::Predecessor => {
-            let created = grpc_caller.create(&place.key, lease).await?;
-            let waited =
-                tokio::time::timeout(grpc_caller.patience, grpc_caller.outlast_predecessors(&place.name, created));
+            let created = caller.create(&place.key, lease).await?;
+            let waited = tokio::time::timeout(caller.patience, caller.outlast_predecessors(&place.name, created));
             waited.await.map_err(|_| Status::deadline_exceeded("somebody else has the lock"))??;
-            grpc_caller.creation(place.key.clone().into()).await?
+            caller.creation(place.key.clone().into()).await?
         }
     };
     Ok(Place { token: token.unsigned_abs(), ..place })
@@ -290,7 +281,7 @@ impl GrpcCaller {
 }
 
 /// Releases a claim. Returns false if it may still exist.
-async fn give_back(worker: &mut Worker, grpc_caller: GrpcCaller, way: Way, place: &Place, lease: &Lease) -> bool {
+async fn give_back(worker: &mut Worker, caller: GrpcCaller, way: Way, place: &Place, lease: &Lease) -> bool {
     let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
     let open = worker.recorder().call(worker.me(), action);
     let (key, name) = (place.key.clone().into(), place.name.clone().into());
@@ -303,8 +294,8 @@ async fn give_back(worker: &mut Worker, grpc_caller: GrpcCaller, way: Way, place
     match way {
         Way::Acquire | Way::TryAcquire | Way::Campaign => {
             let done = match way {
-                Way::Campaign => grpc_caller.resign(name, lease.id, place.token).await,
-                _ => grpc_caller.release(name, lease.id, by_service.then_some(place.token)).await,
+                Way::Campaign => caller.resign(name, lease.id, place.token).await,
+                _ => caller.release(name, lease.id, by_service.then_some(place.token)).await,
             };
             let Some(ended) = released(done) else { return false };
             open.end(ended);
@@ -313,21 +304,21 @@ async fn give_back(worker: &mut Worker, grpc_caller: GrpcCaller, way: Way, place
         // These calls don't report whether the claim existed.
         Way::LockService if by_service => {
             let question = UnlockRequest { key };
-            grpc_caller
+            caller
                 .ask(question, |channel, request| async move { LockClient::new(channel).unlock(request).await })
                 .await
                 .is_ok()
         }
         Way::ElectionService if by_service => {
             let question = ResignRequest { leader: Some(place.leader_key(lease)) };
-            grpc_caller
+            caller
                 .ask(question, |channel, request| async move { ElectionClient::new(channel).resign(request).await })
                 .await
                 .is_ok()
         }
         _ => {
             let question = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-            let deleted = grpc_caller
+            let deleted = caller
                 .ask(question, |channel, request| async move { KvClient::new(channel).delete_range(request).await })
                 .await;
             match &deleted {

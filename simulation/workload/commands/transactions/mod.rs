@@ -66,10 +66,10 @@ async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Byt
 }
 
 async fn by_service(worker: &mut Worker, txn: Txn, reads: bool) -> CallResult<TxnReply> {
-    let direct_caller = worker.direct_caller();
+    let caller = worker.new_direct_caller();
     match reads {
-        true => direct_caller.read(ReadTxn(txn)).await,
-        false => match direct_caller.write(Command::Txn(txn), None).await? {
+        true => caller.read(ReadTxn(txn)).await,
+        false => match caller.write(Command::Txn(txn), None).await? {
             Reply::Txn(reply) => Ok(reply),
             other => Err(unexpected(other)),
         },
