@@ -1,9 +1,10 @@
-//! The bug bank: mistakes that real systems made, each a mutation of our own sources, which the
-//! checkers must find. A suite that finds none of them would find none of ours either.
+//! The bug bank: a mutation test of the checkers. Each mistake is a bug that real systems have had,
+//! planted in our own sources. Checkers that missed these bugs would miss our real ones too.
 //!
 //! [`EXPECTED`] describes each mistake, and names the checkers that should find it and the profile
 //! to use. [`run_bank`] enables the mistakes one at a time, and counts the seeds until a checker
-//! reports a violation. It starts from several first seeds, since one could be lucky.
+//! reports a violation. It repeats each search from several first seeds, since a single search
+//! could be lucky.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -21,11 +22,11 @@ pub struct Expected {
     pub bug: Bug,
     /// A one-sentence description.
     pub what: &'static str,
-    /// Checkers, any of which may find it first.
+    /// The checkers that may be the first to find the mistake.
     pub checkers: &'static [&'static str],
-    /// The profile that finds it soonest.
+    /// The profile that finds the mistake in the fewest seeds.
     pub profile: Profile,
-    /// A few seeds find it, so the quick bank includes it.
+    /// True if a few seeds find the mistake, so that `--bug-bank quick` includes it.
     pub quick: bool,
 }
 
@@ -37,7 +38,7 @@ impl Expected {
     }
 }
 
-/// Generates the table, with one line for each mistake.
+/// Generates the table of expected results, from one line for each mistake.
 macro_rules! expected {
     ($($bug:ident, $profile:ident $(($pattern:ident))?, $quick:literal, [$($checker:literal),*], $what:literal;)*) => {
         &[$(Expected {
@@ -166,7 +167,7 @@ pub struct Effort {
     /// The mistakes to search for; empty for all.
     pub bugs: Vec<Bug>,
     pub from: u64,
-    /// The number of searches for each mistake, each from another first seed.
+    /// The number of searches for each mistake. Each search starts from a different seed.
     pub starts: u32,
     /// Maximum seeds in one search.
     pub seeds_max: u64,
@@ -175,20 +176,20 @@ pub struct Effort {
 }
 
 impl Effort {
-    /// All mistakes, from five first seeds, with at most 200 seeds each.
+    /// Searches five times for each mistake, with at most 200 seeds in each search.
     #[must_use]
     pub fn whole(from: u64, jobs: usize) -> Self {
         Self { bugs: Vec::new(), from, starts: 5, seeds_max: 200, jobs }
     }
 
-    /// The mistakes that a few seeds find, from one first seed.
+    /// Searches once for each mistake that a few seeds are enough to find.
     #[must_use]
     pub fn quick_half(from: u64, jobs: usize) -> Self {
         let quick = EXPECTED.iter().filter(|expected| expected.quick);
         Self { bugs: quick.map(|expected| expected.bug).collect(), from, starts: 1, seeds_max: 40, jobs }
     }
 
-    /// The mistakes that need a technique, from one first seed.
+    /// Searches once for each mistake that only a special technique finds.
     #[must_use]
     pub fn of_techniques(from: u64, jobs: usize) -> Self {
         let bugs = Bug::ALL.iter().copied().filter(|bug| Technique::needed_for(*bug).is_some());
@@ -201,9 +202,9 @@ impl Effort {
 pub struct Found {
     /// The name of the checker that reported the first violation.
     pub checker: String,
-    /// The seed that showed it.
+    /// The seed in which the mistake was found.
     pub seed: u64,
-    /// The number of seeds tried, including this one.
+    /// The number of seeds tried, including the successful one.
     pub seeds: u64,
 }
 
@@ -211,7 +212,7 @@ pub struct Found {
 #[derive(Clone, Debug)]
 pub struct Row {
     pub bug: Bug,
-    /// One for each first seed; `None` where it wasn't found.
+    /// The result of each search; `None` if that search missed the mistake.
     pub searches: Vec<Option<Found>>,
 }
 
@@ -231,7 +232,7 @@ impl Row {
         seeds.get(seeds.len() / 2).copied().filter(|seeds| *seeds != u64::MAX)
     }
 
-    /// The checker that found it most often.
+    /// Returns the checker that found the mistake most often.
     #[must_use]
     pub fn checker(&self) -> Option<&str> {
         let mut count: BTreeMap<&str, u32> = BTreeMap::new();
@@ -259,7 +260,7 @@ pub const HEAD: &str = "mistake                       found by              seed
 /// The search results for all mistakes.
 #[derive(Clone, Debug, Default)]
 pub struct Bank {
-    /// In the order in which they were tried.
+    /// One row for each mistake, in the order in which they were tried.
     pub rows: Vec<Row>,
 }
 
@@ -293,7 +294,7 @@ pub fn run_bank(
 ) -> Bank {
     let wanted = EXPECTED.iter().filter(|expected| effort.bugs.is_empty() || effort.bugs.contains(&expected.bug));
     let row = |expected: &Expected| {
-        // The searches share no seed.
+        // The searches use ranges of seeds that don't overlap.
         let starts = (0..u64::from(effort.starts)).map(|start| effort.from + start * effort.seeds_max);
         let searches = starts.map(|from| {
             (from..from + effort.seeds_max).find_map(|seed| {

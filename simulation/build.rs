@@ -1,5 +1,6 @@
-//! Generates a decoder for each request of the API, since the simulated transport erases their
-//! types. It reads the API's descriptors, so no list of calls needs upkeep.
+//! Generates an encoder for each request type of the API, because the simulated transport passes
+//! requests as `dyn Any`. The calls come from the API's descriptors, so there is no list to
+//! maintain.
 
 #[cfg(not(madsim))]
 fn main() {}

@@ -29,9 +29,9 @@ use ringfence_simulation::{
 
 use crate::Arguments;
 
-/// Maximum number of candidates that shrinking runs.
+/// Maximum number of candidate schedules that shrinking runs.
 const SHRINK_TRIES_MAX: u32 = 2000;
-/// The interval of progress lines when the output is no terminal.
+/// The interval between progress lines when the output isn't a terminal.
 const SAY_EVERY: Duration = Duration::from_secs(15);
 
 /// Runs the command that the arguments name, and returns its exit code.
@@ -75,7 +75,7 @@ fn scenario(arguments: &Arguments) -> bool {
     true
 }
 
-/// Looks for each mistake, and prints each row as soon as it is known.
+/// Searches for each planted mistake, and prints its result as soon as it is known.
 fn bug_bank(arguments: &Arguments) -> bool {
     let jobs = jobs(arguments);
     let is_blind = arguments.bug_bank.as_deref() == Some("blind");
@@ -190,7 +190,7 @@ fn print_line(line: serde_json::Result<String>) {
     }
 }
 
-/// Writes the page, if one was asked for. False if it can't be written.
+/// Writes the HTML report, if `--html` asks for one. Returns false if the file can't be written.
 fn write_page(arguments: &Arguments, page: impl FnOnce() -> String) -> bool {
     let Some(path) = &arguments.html else { return true };
     match fs::write(path, page()) {

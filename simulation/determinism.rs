@@ -7,10 +7,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The first step that differs.
+/// The first line in which two traces differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// Its line in both traces, from 1.
+    /// The line's number, from 1.
     pub line: u64,
     /// The first process's line, or `None` if its trace had ended.
     pub first: Option<String>,
@@ -49,7 +49,7 @@ fn both(seed: u64, arguments: &[String], paths: &[PathBuf; 2]) -> io::Result<()>
             .spawn()
     };
     let mut processes = [start(&paths[0])?, start(&paths[1])?];
-    // A seed that fails is compared like one that passes.
+    // Ignore the exit codes: the traces of a failing seed are compared too.
     processes.iter_mut().try_for_each(|process| process.wait().map(drop))
 }
 

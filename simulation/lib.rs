@@ -23,6 +23,14 @@
 //! - [`testbed`]: the workload's interface to a simulated world or to real processes.
 //! - [`watched_log`]: reconstructs the log of real processes from watches.
 //!
+//! Some terms recur throughout the crate:
+//!
+//! - A **worker** is a task on a client's machine that makes one kind of call.
+//! - A **numbered** write carries a session and a sequence number, so that retries are recognized.
+//! - A **belief** is a moment at which a client checked that it still owned a lock.
+//! - A **happening** is an internal event of a server or a client, which can trigger a fault.
+//! - A **mark** counts a rare situation that a large set of seeds must reach.
+//!
 //! Without `--cfg madsim`, the crate has no world. It keeps the histories, checkers, schedules,
 //! reports and workload, which `tests/torture` and the end-to-end tests use with real processes.
 
@@ -48,7 +56,7 @@ pub mod world;
 #[cfg(madsim)]
 pub mod run;
 
-/// Uses a sixth less processor time than the system's allocator.
+/// With this allocator, the simulation uses a sixth less CPU time than with the system's.
 #[cfg(madsim)]
 #[global_allocator]
 static ALLOCATOR: ringfence_allocator::Allocator = ringfence_allocator::Allocator;

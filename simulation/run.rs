@@ -1,6 +1,9 @@
-//! Runs one seed in one world: the cluster, its clients and the faults. The run then repairs a
-//! majority, with which every operation must work. Finally it repairs the other servers, which must
-//! reach the same state. In some seeds a majority then loses its disks, and the cluster must wait.
+//! Runs one seed in one world, in phases:
+//!
+//! 1. The clients work while faults strike the cluster.
+//! 2. A majority is repaired, and every operation must then work.
+//! 3. The other servers are repaired, and all must reach the same state.
+//! 4. In some seeds, a majority loses its disks. The cluster must then refuse to work.
 
 use std::{
     cell::RefCell,
@@ -34,8 +37,8 @@ use crate::{
 
 /// A world that still runs this long after its last fault counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(900);
-/// Maximum real time for a world, after which the run gives up: simulated time may have stopped. A
-/// world normally takes a few seconds.
+/// Maximum real time for a world. It catches worlds whose simulated time has stopped, such as in a
+/// busy loop. A world normally takes a few seconds.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 /// Maximum time for each kind of operation once a majority is repaired.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
@@ -96,14 +99,14 @@ pub struct Outcome {
     pub trace: u64,
     /// The number of lines in the trace.
     pub lines: u64,
-    /// The count of each mark.
+    /// The number of times that each mark was hit.
     pub marks: BTreeMap<&'static str, u64>,
-    /// Real time that it took.
+    /// The run's duration in real time.
     pub real: Duration,
 }
 
 impl Outcome {
-    /// The violation that a report leads with.
+    /// Returns the violation that a report shows first.
     #[must_use]
     pub fn first_broken(&self) -> Option<&Broken> {
         self.verdict.broken.iter().min_by_key(|broken| broken.rank())
@@ -132,7 +135,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let there = (trace.clone(), recorder.clone());
     let thread = std::thread::Builder::new().name(format!("{THREAD} {seed}")).stack_size(STACK);
     let (sender, ended) = mpsc::channel();
-    // The receiver is gone if the run took too long.
+    // Sending fails only if the caller has stopped waiting, because the run took too long.
     let ran = thread.spawn(move || drop(sender.send(one(&copy, &options, there))));
     let mut outcome = match ran.map(|_| ended.recv_timeout(REAL_TIME_MAX)) {
         Ok(Ok(outcome)) => outcome,
@@ -189,7 +192,8 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Keeps the panics of worlds as findings for the report. Other panics are reported as usual.
+/// Installs a panic hook that saves the panics of worlds' threads for the report. Other panics are
+/// printed as usual.
 fn hear_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -201,7 +205,7 @@ fn hear_panics() {
             let at = TimeHandle::try_current().map_or(0, |time| nanoseconds(time.elapsed()));
             let what = info.payload_as_str().unwrap_or("a panic without a message");
             let place = info.location().map(ToString::to_string).unwrap_or_default();
-            // The first one counts: others may follow from it.
+            // Keep only the first panic, since it may have caused the others.
             PANIC.with_borrow_mut(|panic| {
                 panic.get_or_insert((at, format!("{place}: {what}")));
             });
@@ -227,7 +231,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
         panic::catch_unwind(AssertUnwindSafe(|| {
             let mut runtime = Runtime::with_seed_and_config(schedule.seed, Config::default());
             runtime.set_time_limit(limit);
-            // sled has threads of its own.
+            // sled starts system threads, which madsim refuses by default.
             runtime.set_allow_system_thread(schedule.profile.has_real_disks());
             runtime.block_on(async { simulate(schedule, options.without, world_recorder).await })
         }))
@@ -331,7 +335,8 @@ async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Rec
     faults.end();
     info!("no more faults");
     let core: Vec<u64> = if schedule.profile == Profile::Lies {
-        // A majority that includes the member which differs can't work.
+        // Repair all servers, since a repaired majority couldn't work if it included the member
+        // whose state differs.
         faults.mend_all().await;
         world.servers()
     } else {
@@ -377,11 +382,12 @@ async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Rec
 }
 
 /// Empties the disks of a majority of the voters. The cluster must then wait for an operator, since
-/// it may have lost acknowledged writes. Returns what it did instead.
+/// it may have lost acknowledged writes. If it doesn't wait, returns a description of what it did.
 async fn lose_majority(world: &World, voters: &BTreeSet<u64>) -> Option<String> {
     let first = (world.plan().seed / 5) as usize % voters.len().max(1);
     let lost: Vec<u64> = voters.iter().copied().cycle().skip(first).take(voters.len() / 2 + 1).collect();
-    // Founders that all have empty disks can't know of the members that joined later.
+    // Skip the test if all founders would lose their disks. They couldn't know of the members that
+    // joined later, and would found a new cluster.
     if (1..=u64::from(world.plan().servers)).all(|founder| lost.contains(&founder)) {
         return None;
     }
@@ -422,7 +428,7 @@ where
     world.recorder().liveness(Liveness { what: what.to_owned(), from, done, last });
 }
 
-/// Waits until every server that lost its disk has a successor.
+/// Waits until every server that lost its disk has returned or been replaced.
 async fn all_replaced(world: &World, operator: &Operator) {
     let poll = async || if operator.replaced_all() { Ok(()) } else { Err("one is still missing".to_owned()) };
     in_time(world, "servers without disks are replaced", poll).await;

@@ -1,22 +1,23 @@
 //! The workloads, faults and checkers that exist for mistakes which nothing else finds.
 //!
-//! A run can leave one technique out. The bug bank does that to show that each technique earns its
-//! cost: without it, its mistakes must go unnoticed.
+//! A run can leave one technique out. The bug bank does that to show that each technique is needed:
+//! without it, nothing else may find its mistakes.
 
 use ringfence_probes::{Bug, hooks::Happening};
 
 use crate::schedule::{Schedule, When};
 
-/// A way to find mistakes. A rare moment counts with its workers and its faults.
+/// A way to find mistakes. For a rare moment, the technique includes both its workers and its
+/// faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Technique {
     /// A waiter watches the claim just before its own.
     Predecessors,
     /// Leaders change their values through etcd's API while observers listen.
     Proclaims,
-    /// A user repeats numbered writes while its right comes and goes.
+    /// A user retries numbered writes while its permission to write is granted and revoked.
     Repeater,
-    /// A user tries another one's session.
+    /// A user tries to use another user's session.
     Intruder,
     /// A full state refuses parts of a burst of writes.
     FullState,
@@ -26,9 +27,9 @@ pub enum Technique {
     SmallParts,
     /// The cluster has no leader after a numbered write has lost its answer.
     NoLeader,
-    /// A leader returns in the same term, and a checker follows its stamps.
+    /// A leader is cut off and returns in the same term, and a checker verifies its timestamps.
     LeaderReturns,
-    /// A read follows a write at once, while confirmations are slow.
+    /// A read follows a write immediately, while the quorum's confirmations of reads are delayed.
     SlowConfirmations,
     /// A lock request arrives after the release.
     LateRequests,
@@ -45,7 +46,7 @@ pub enum Technique {
 }
 
 impl Technique {
-    /// The only technique that finds a mistake, if there is one.
+    /// Returns the technique without which this mistake isn't found, if there is one.
     #[must_use]
     pub fn needed_for(bug: Bug) -> Option<Self> {
         Some(match bug {
@@ -69,7 +70,7 @@ impl Technique {
         })
     }
 
-    /// The checker that belongs to it.
+    /// Returns the checker that belongs to this technique, if any.
     #[must_use]
     pub fn checker(self) -> Option<&'static str> {
         match self {
@@ -81,7 +82,7 @@ impl Technique {
         }
     }
 
-    /// Takes its faults out of a schedule.
+    /// Removes this technique's faults from a schedule.
     pub fn remove_from(self, schedule: &mut Schedule) {
         let moments: &[Happening] = match self {
             Self::FullState => &[Happening::BurstBegun],

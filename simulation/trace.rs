@@ -49,7 +49,8 @@ struct Inner {
     hash: Mutex<Xxh3>,
     /// The last line and its time.
     last: Mutex<(Duration, String)>,
-    /// The servers' warnings, by server and by their text without numbers.
+    /// The servers' warnings, indexed by the server and by the warning's text with its digits
+    /// removed.
     complaints: Mutex<BTreeMap<(Server, String), Complaint>>,
 }
 
@@ -114,7 +115,7 @@ impl Trace {
         match &self.inner.to {
             To::Nowhere => {}
             To::Stderr => eprintln!("{line}"),
-            // The file's reader will notice a failed write.
+            // Ignore a failed write. It shows as a truncated file.
             To::File(file) => {
                 let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
                 let _ = writeln!(file, "{line}");

@@ -1,5 +1,5 @@
 //! No two ready members have different histories for longer than two seconds, and a second cluster
-//! never follows a leader of the first. This holds even when a disk lies.
+//! never follows a leader of the first. This holds even if a disk loses data that it has synced.
 //!
 //! A member that is merely behind has the same history. Slow links and lost messages extend the
 //! bound, since members must exchange their hashes.
@@ -13,10 +13,10 @@ use super::{
 };
 use crate::history::{History, Server, Time};
 
-/// The promised two seconds, and the time between two looks at a server's readiness.
+/// The promised two seconds, plus the interval at which a server's readiness is sampled.
 const DIFFERENT_MAX: Time = 2_200_000_000;
 
-/// An applied index, and the state's hash there.
+/// An applied index, and the state's hash at that index.
 type Point = (u64, u64);
 
 enum Event {
@@ -36,7 +36,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let Some(lineage) = Lineage::of(history) else { return };
     let weather = Weather::of(facts);
     let mut servers: BTreeMap<Server, (Option<Point>, bool)> = BTreeMap::new();
-    // The pairs of ready servers that differ, each with the start of that; `None` once reported.
+    // Maps each pair of ready servers with different histories to the time at which they began to
+    // differ, or to `None` once the pair is reported.
     let mut differing: BTreeMap<(Server, Server), Option<Time>> = BTreeMap::new();
     for (at, server, event) in events(history) {
         for ((one, other), since) in &mut differing {
@@ -69,11 +70,11 @@ fn events(history: &History) -> Vec<(Time, Server, Event)> {
     events
 }
 
-/// The point from which a replica reached each point by applying an entry.
+/// Maps each point to its parent: the point of a replica just before it applied that entry.
 struct Lineage(BTreeMap<Point, Point>);
 
 impl Lineage {
-    /// `None` if all replicas had the same hash at each index.
+    /// Builds the lineage. Returns `None` if all replicas had the same hash at each index.
     fn of(history: &History) -> Option<Self> {
         let (mut hashes, mut lives, mut parents) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         let mut has_forked = false;
@@ -88,11 +89,12 @@ impl Lineage {
         has_forked.then_some(Self(parents))
     }
 
-    /// Returns true if neither point leads to the other.
+    /// Returns true if neither point is an ancestor of the other, so that the histories have
+    /// forked.
     fn differ(&self, one: Point, other: Point) -> bool {
         let (earlier, mut later) = (one.min(other), one.max(other));
         while later.0 > earlier.0 {
-            // Only a misapplied entry gives a point without a parent that is ahead of another.
+            // The later point can lack a parent only after a misapplied entry, which is a fork.
             let Some(parent) = self.0.get(&later) else { return true };
             later = *parent;
         }
@@ -107,8 +109,8 @@ mod tests {
 
     const SECOND: Time = 1_000_000_000;
 
-    /// Servers 1 and 2 apply entries with these hashes, one each second. Server 2 is ready until
-    /// the given second, and server 1 always.
+    /// Builds a history in which servers 1 and 2 apply entries with these hashes, one each second.
+    /// Server 1 is always ready, and server 2 until the second `ready_until`.
     fn members(first: &[u64], second: &[u64], ready_until: u64) -> History {
         let mut history = History { end: 20 * SECOND, ..calls(Vec::new()) };
         for (server, hashes) in [(1, first), (2, second), (3, &[7, 8, 9])] {
@@ -133,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_differs_must_leave_readiness_in_time() {
+    fn a_member_that_differs_must_become_unready_in_time() {
         accepts(check, &members(&[7, 8, 9], &[7, 4, 5], 4));
         rejects(check, &members(&[7, 8, 9], &[7, 4, 5], 5), "differ since 2.000000 s");
     }

@@ -3,7 +3,7 @@
 
 use super::{Findings, facts::Facts};
 
-/// The alarms that only a fault beyond the assumptions can cause.
+/// The alarms that only a fault outside the guarantees, such as a rolled-back disk, can cause.
 const NEVER: [&str; 3] = ["quarantined", "differs", "log_reverted"];
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn beyond_the_assumptions_a_quarantine_is_right() {
+    fn a_quarantine_is_accepted_after_a_fault_outside_the_guarantees() {
         let found = |history| crate::checkers::check(&history).broken.len();
         assert_eq!(found(raised("quarantined")), 1);
         assert_eq!(found(History { is_beyond_assumptions: true, ..raised("quarantined") }), 0);

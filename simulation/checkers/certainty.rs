@@ -1,8 +1,10 @@
-//! A client reports no refusal of a numbered put while an earlier attempt of it may be done.
+//! A client never reports a numbered put as refused while an earlier attempt may still take effect.
+//! A numbered put carries a session and a sequence number, so that retries are recognized.
 //!
-//! The state remembers no refusal of the workload's puts: they are refused only for the state of
-//! the session or the cluster at that moment. So the client can't know the fate of an unanswered
-//! attempt. This checker finds such a report even if that attempt never arrives.
+//! The state doesn't remember refusals of the workload's puts, because they depend only on the
+//! condition of the session or the cluster at that moment. A refused retry therefore says nothing
+//! about an earlier, unanswered attempt. This checker flags the report even if that attempt never
+//! arrives.
 
 use super::{
     Findings,

@@ -1,7 +1,7 @@
 //! By the state's clock, a session ends in the first entry at or after its deadline, one TTL after
 //! its last renewal. An acknowledged renewal happened.
 //!
-//! Neither the rates of clocks nor the delays of messages play a part here.
+//! The check uses only the state's clock, so clock drift and message delays don't affect it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::history::{Renewed, Time};
 
-/// Maximum sessions that one entry expires.
+/// Maximum number of sessions that one entry expires.
 const EXPIRIES_MAX: usize = 256;
 
 struct Session {
@@ -25,7 +25,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut before = None;
     for (&index, entry) in &facts.history.entries {
         let at = facts.shown_at(index);
-        // The check needs a complete log with its clock.
+        // Skip the check if the log has a gap, or an entry lacks the state's clock.
         let (Some(clock_ms), true) = (entry.clock_ms, before.is_none_or(|before| before + 1 == index)) else { return };
         before = Some(index);
         for session in &entry.expired {
@@ -73,7 +73,8 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// A session with a TTL of 1000 ms that is opened at 0 ms, renewed at 500 ms, and ends then.
+    /// Builds a history with a session whose TTL is 1000 ms. It is opened at 0 ms, renewed at 500
+    /// ms, and expires at `ended`.
     fn session(ended: u64) -> History {
         let mut history = calls(vec![]);
         let entry = |clock_ms, entry| (clock_ms, Entry { clock_ms: Some(clock_ms), ..entry });
@@ -100,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_that_was_not_made_is_rejected() {
+    fn an_acknowledged_renewal_that_the_log_lacks_is_rejected() {
         let told = |sent, acknowledged| {
             let renewals = vec![Renewed { session: 7, ttl_ms: 1_000, sent, acknowledged }];
             History { renewals, ..session(1_500) }

@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn another_keyspace_at_the_end_is_rejected() {
+    fn a_final_keyspace_that_differs_from_the_log_is_rejected() {
         for last in
             [vec![], vec![seen("b", "y", 2)], vec![seen("b", "z", 2), seen("d", "?", 9)], vec![seen("b", "z", 1)]]
         {

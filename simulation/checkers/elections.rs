@@ -1,4 +1,5 @@
-//! An observer is told the leader and its value at the named revision, and never an older one.
+//! An observer of an election receives the leader and value that belong to the revision in the
+//! report. Its revisions never go back.
 
 use std::collections::BTreeMap;
 
@@ -39,8 +40,8 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Sessions 1 and 2 stand, and the first resigns in revision 3. An observer is told these
-    /// leaders at these revisions.
+    /// Builds a history in which sessions 1 and 2 campaign, and session 1 resigns in revision 3. An
+    /// observer receives these pairs of a leader's token and a revision.
     fn observed(told: &[(Option<u64>, u64)]) -> History {
         let mut history = calls(vec![]);
         let first = claims("e", 1, 1, Mode::Exclusive, true);
@@ -60,13 +61,13 @@ mod tests {
     }
 
     #[test]
-    fn leaders_as_they_were_are_accepted() {
+    fn the_leader_of_each_revision_is_accepted() {
         accepts(check, &observed(&[(None, 0), (Some(1), 1), (Some(1), 2), (Some(2), 3), (Some(2), 3)]));
         accepts(check, &observed(&[(Some(2), 3)]));
     }
 
     #[test]
-    fn another_leader_is_rejected() {
+    fn a_wrong_leader_is_rejected() {
         rejects(check, &observed(&[(Some(2), 2)]), "the leader was token 1");
         rejects(check, &observed(&[(Some(1), 3)]), "the leader was token 2");
         rejects(check, &observed(&[(None, 3)]), "the leader was token 2");
@@ -74,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn another_value_is_rejected() {
+    fn a_wrong_value_is_rejected() {
         let mut history = observed(&[(Some(2), 4)]);
         history.entries.insert(4, changes(&[version(4, &key("e", 2), Some("new"))]));
         rejects(check, &history, "value was \"new\"");
@@ -83,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn going_back_is_rejected() {
+    fn a_revision_that_goes_back_is_rejected() {
         rejects(check, &observed(&[(Some(2), 3), (Some(1), 2)]), "and then");
     }
 }

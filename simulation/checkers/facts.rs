@@ -6,24 +6,24 @@ use std::ops::Bound;
 use crate::history::{Action, Answer, Call, Ended, History, Mode, Server, Time, Version};
 use crate::report::words;
 
-/// One claim, through its whole life in the log.
+/// One claim on a lock, from its creation to its end in the log.
 #[derive(Clone, Debug)]
 pub(crate) struct Claim<'a> {
     pub name: &'a str,
     pub session: u64,
-    /// Its key, if the log has it.
+    /// The claim's key, if the log has it.
     pub key: Option<&'a str>,
-    /// Its mode, if the log or a call states it.
+    /// The claim's mode, if the log or a call states it.
     pub mode: Option<Mode>,
-    /// Index of the entry that made it an owner.
+    /// The index of the entry that made the claim an owner.
     pub granted: Option<u64>,
-    /// Index of the entry that ended it.
+    /// The index of the entry that ended the claim.
     pub ended: Option<u64>,
-    /// The revision that deleted its key.
+    /// The revision that deleted the claim's key.
     pub deleted: Option<u64>,
 }
 
-/// A time in which the state's clock stood still.
+/// A period in which the state's clock stood still.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClockStop {
     /// The clock's reading, in milliseconds.
@@ -32,14 +32,16 @@ pub(crate) struct ClockStop {
     pub until: Time,
 }
 
-/// While there are sessions, a leader writes a stamp each second.
+/// The clock counts as stopped after this long. While sessions exist, a leader advances it with a
+/// timestamped entry each second.
 const CLOCK_STANDS_MIN: Time = 1_500_000_000;
 
 pub(crate) struct Facts<'a> {
     pub history: &'a History,
     /// The time at which any replica first applied each entry.
     applied: BTreeMap<u64, Time>,
-    /// Like `applied`, but without the times inferred only from grants that clients received.
+    /// The same times as in `applied`, except those that `fill_granted` infers from the grants that
+    /// clients received.
     told: BTreeMap<u64, Time>,
     /// All versions in the order of the log, with the index of their entry.
     pub versions: Vec<(u64, &'a Version)>,
@@ -49,7 +51,7 @@ pub(crate) struct Facts<'a> {
     pub made_in: BTreeMap<u64, u64>,
     /// The claims, by token.
     pub claims: BTreeMap<u64, Claim<'a>>,
-    /// The newest revision from each time on. Times and revisions both grow.
+    /// Pairs of a time and the newest applied revision from that time on. Both values grow.
     newest: Vec<(Time, u64)>,
 }
 
@@ -127,7 +129,7 @@ impl<'a> Facts<'a> {
         for (&index, entry) in &history.entries {
             let told = entry.claimed.iter().map(|(name, session, token, mode)| (name, session, token, Some(*mode)));
             for (name, session, token, mode) in told {
-                // The first report counts, even if the token is wrongly issued again.
+                // Keep the first claim with this token, even if the token is wrongly issued again.
                 let claim = self.claim(name, *session, *token);
                 claim.mode = claim.mode.or(mode);
             }
@@ -148,8 +150,8 @@ impl<'a> Facts<'a> {
         self.fill_deletions();
     }
 
-    /// A claim's key is the one that was written in the revision of its token, and that lies under
-    /// the claim's name.
+    /// Finds each claim's key, and the revision that deleted it. The key lies under the lock's
+    /// name, and was written in the revision that equals the claim's token.
     fn fill_deletions(&mut self) {
         let mut key_of = BTreeMap::new();
         for (_, version) in &self.versions {
@@ -184,9 +186,9 @@ impl<'a> Facts<'a> {
         self.applied_at(index).unwrap_or(self.history.end)
     }
 
-    /// The time by which a claim that this entry ended was gone, or the world's end if that is
-    /// unknown. A grant to another client is no evidence, since that client may have received it
-    /// too early.
+    /// Returns a time by which the entry `ended` had removed its claims, or the world's end if that
+    /// is unknown. Times inferred from grants aren't used, since a client may have received its
+    /// grant too early.
     pub fn gone_at(&self, ended: u64) -> Time {
         self.told.get(&ended).copied().unwrap_or(self.history.end)
     }
@@ -206,9 +208,8 @@ impl<'a> Facts<'a> {
         Some(behind.checked_sub(1).map_or(0, |last| self.newest[last].1))
     }
 
-    /// The longest period in this interval in which the state's clock stood still although entries
-    /// were applied, with the clock's reading. `None` if the clock kept running, or if no replica
-    /// reports it.
+    /// Returns the longest period in this interval in which the state's clock stood still although
+    /// entries were applied. Returns `None` if the clock kept running, or if no replica reports it.
     pub fn clock_stood(&self, from: Time, to: Time) -> Option<ClockStop> {
         let mut longest: Option<ClockStop> = None;
         let mut stop: Option<ClockStop> = None;
@@ -226,7 +227,7 @@ impl<'a> Facts<'a> {
         longest.filter(|stop| stop.until.saturating_sub(stop.from.max(from)) > CLOCK_STANDS_MIN)
     }
 
-    /// The state's clock when the last entry before this moment was applied.
+    /// Returns the state's clock after the last entry that was applied by this time.
     pub fn clock_at(&self, at: Time) -> Option<u64> {
         let entries = self.history.entries.iter().rev();
         entries
@@ -240,9 +241,9 @@ impl<'a> Facts<'a> {
         leaders.max_by_key(|led| led.term).map(|led| led.server)
     }
 
-    /// The revision of the final read of the keyspace. Watchers that stayed to the end waited for
-    /// this revision. A write whose caller had given up can come later, for as long as a server may
-    /// have kept it waiting for a leader.
+    /// Returns the revision of the final read of the keyspace. Watchers that stayed to the end
+    /// waited for this revision, but not for later ones. Those can exist, because a server that
+    /// waited for a leader may still propose a write whose caller has given up.
     pub fn last_revision(&self) -> u64 {
         match self.history.last_revision {
             0 => u64::MAX,
@@ -258,7 +259,8 @@ impl<'a> Facts<'a> {
         Some((version.value.as_deref()?, version.revision))
     }
 
-    /// The token of an election's leader at a revision: the oldest claim that is there.
+    /// Returns the token of an election's leader at a revision, which is the oldest claim that
+    /// exists then.
     pub fn elected_at(&self, election: &str, revision: u64) -> Option<u64> {
         let is_there = |claim: &Claim<'_>| claim.deleted.is_none_or(|deleted| deleted > revision);
         let mut there = self.claims.range(..=revision).filter(|(_, claim)| claim.name == election && is_there(claim));
@@ -270,7 +272,7 @@ impl<'a> Facts<'a> {
         Some(self.value_at(self.claims.get(&token)?.key?, revision)?.0)
     }
 
-    /// The highest revision that a call which began by this moment may have compacted.
+    /// Returns the highest revision to which a call that began by this time may have compacted.
     pub fn compacted_by(&self, at: Time) -> u64 {
         let calls =
             self.history.calls.iter().filter(|call| call.start <= at && !matches!(call.ended, Ended::Refused(_)));

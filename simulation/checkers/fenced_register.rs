@@ -1,5 +1,6 @@
-//! Fenced data never goes back. A register accepts only granted tokens, and none lower than an
-//! earlier one. A transaction that a token guards succeeds only while that token owns its lock.
+//! Fenced data never goes back. A fenced register outside the cluster accepts only granted tokens,
+//! and none lower than an earlier one. A transaction that a token guards succeeds only while that
+//! token owns its lock.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ fn register(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks the comparison `holds`. Finds unanswered transactions in the log by their values.
+/// Checks the transactions that are guarded by the comparison `holds`. An unanswered transaction is
+/// found in the log by the value that it writes.
 fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
     let mut made: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for (index, version) in &facts.versions {
@@ -75,7 +77,8 @@ fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
     writes.sort_by_key(|(revision, ..)| *revision);
     let mut highest: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     for (revision, token, lock, key, call) in writes {
-        // Readers write in any order.
+        // Only exclusive owners write in the order of their tokens. Owners that share a lock may
+        // write in any order.
         if facts.claims.get(&token).is_none_or(|claim| claim.mode != Some(Mode::Exclusive)) {
             continue;
         }
@@ -98,8 +101,8 @@ mod tests {
 
     const X: Mode = Mode::Exclusive;
 
-    /// Token 1 owns the lock until revision 4, and token 2 from then on. The calls write revisions
-    /// 3 and 5.
+    /// Builds a history in which token 1 owns the lock until revision 4, and token 2 from then on.
+    /// The calls write revisions 3 and 5.
     fn handed_over(list: Vec<Call>) -> History {
         let mut history = calls(list);
         log(
@@ -152,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_under_a_token_that_is_no_owners_is_rejected() {
+    fn a_write_under_a_token_that_does_not_own_the_lock_is_rejected() {
         rejects(check, &handed_over(vec![call(1, 45, 55, fenced("l", 1, "k", "v5"), wrote(5))]), "no owner's");
         rejects(check, &handed_over(vec![call(1, 45, 55, fenced("l", 1, "k", "v5"), Ended::Unknown)]), "no owner's");
         rejects(check, &handed_over(vec![call(2, 25, 35, fenced("l", 2, "k", "v3"), wrote(3))]), "no owner's");

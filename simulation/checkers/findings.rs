@@ -6,7 +6,7 @@ use crate::history::Time;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broken {
     pub checker: &'static str,
-    /// The earliest time at which the history shows it.
+    /// The earliest time at which the history shows the violation.
     pub at: Time,
     /// A description of the violation, with the events that show it.
     pub what: String,
@@ -19,8 +19,8 @@ pub const NO_PANIC: &str = "no panic";
 pub const SCENARIO: &str = "scenario";
 
 impl Broken {
-    /// Returns its sort key for a report: by time, but a panic comes first. A panic cuts the
-    /// history short, so checkers may find false violations.
+    /// Returns the violation's sort key for a report: a panic comes first, and the rest by time. A
+    /// panic cuts the history short, so the checkers' other findings may be false.
     #[must_use]
     pub fn rank(&self) -> (bool, Time) {
         (self.checker != NO_PANIC, self.at)

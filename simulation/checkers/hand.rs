@@ -100,13 +100,13 @@ pub(super) fn call(client: ClientId, start: Time, end: Time, action: Action, end
     Call { client, start, end, action, ended }
 }
 
-/// A history of these calls; they needn't be in order.
+/// Builds a history of these calls, which may be in any order.
 pub(super) fn calls(mut calls: Vec<Call>) -> History {
     calls.sort_by_key(|call| call.end);
     History { calls, end: 1_000_000_000_000, clocks_within_allowance: true, ..History::default() }
 }
 
-/// Puts these entries into the log, the first at index 1, each applied by server 1 at its moment.
+/// Puts these entries into the log, starting at index 1. Server 1 applies each at the given time.
 pub(super) fn log(history: &mut History, entries: Vec<(Time, Entry)>) {
     let mut revision = 0;
     for (index, (at, entry)) in (1..).zip(entries) {
@@ -126,12 +126,14 @@ fn three((name, session, token): &(&str, u64, u64)) -> (String, u64, u64) {
     ((*name).into(), *session, *token)
 }
 
-/// An entry in which claims become owners, and others end.
+/// Builds an entry that grants some claims and ends others. Each claim is a lock, a session and a
+/// token.
 pub(super) fn moves(granted: &[(&str, u64, u64)], ended: &[(&str, u64, u64)]) -> Entry {
     Entry { granted: granted.iter().map(three).collect(), ended: ended.iter().map(three).collect(), ..Entry::default() }
 }
 
-/// An entry in which a claim is made, with its key, and perhaps granted.
+/// Builds an entry that creates a claim and its key. The claim becomes an owner if `granted` is
+/// true.
 pub(super) fn claims(lock: &str, session: u64, token: u64, mode: Mode, granted: bool) -> Entry {
     let who = [(lock, session, token)];
     let mut entry = moves(if granted { &who } else { &[] }, &[]);
@@ -140,7 +142,7 @@ pub(super) fn claims(lock: &str, session: u64, token: u64, mode: Mode, granted: 
     entry
 }
 
-/// An entry in which a claim ends, with its key, and others are granted.
+/// Builds an entry that ends a claim, deletes its key, and grants the claims in `granted`.
 pub(super) fn leaves(lock: &str, session: u64, token: u64, revision: u64, granted: &[(&str, u64, u64)]) -> Entry {
     let mut entry = moves(granted, &[(lock, session, token)]);
     entry.changes.push(version(revision, &key(lock, session), None));
@@ -152,7 +154,7 @@ pub(super) fn key(lock: &str, session: u64) -> String {
     format!("{lock}/{session:016x}")
 }
 
-/// A history with these observations, each with its moment and its process.
+/// Builds a history of these observations, each with its time and its process.
 pub(super) fn noted(notes: impl IntoIterator<Item = (Time, u64, patterns::Note)>) -> History {
     let noted = notes.into_iter().map(|(at, process, note)| patterns::Noted { at, client: 1, process, note });
     History { patterns: noted.collect(), ..calls(Vec::new()) }

@@ -2,10 +2,10 @@
 //! it ends no later than the stated bound.
 //!
 //! The bound is TTL + time without a leader + one renewal window + one tick, and up to a second for
-//! each change of leader. Time without a leader is the longer of two: the time in which no server
-//! was seen to lead, and the gaps of more than a second between applied entries. A working leader
-//! writes a stamp each second while there are sessions. The bound also allows for slow links, slow
-//! disks and lost messages, which delay the entry that ends a session.
+//! each change of leader. Time without a leader is the longer of two measures: the time in which no
+//! server was seen to lead, and the gaps of more than a second between applied entries. A working
+//! leader writes a timestamped entry each second while there are sessions. The bound also allows
+//! for slow links, slow disks and lost messages, which delay the entry that ends a session.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +17,15 @@ use super::{
 use crate::history::{History, Led, Time};
 
 const MS: Time = 1_000_000;
-/// The longest renewal window.
+/// The longest time for which a server collects renewals before it proposes them.
 pub(super) const WINDOW: Time = 500 * MS;
 /// One tick, plus the time for an entry to reach a quorum without faults.
 const SLACK: Time = 1_000 * MS;
-/// The state's clock counts whole milliseconds.
+/// An allowance for rounding, since the state's clock counts whole milliseconds.
 pub(super) const ROUNDING: Time = 2 * MS;
 
-/// The earliest end of each session's lease: one TTL, by the fastest clock, after the last
-/// acknowledged renewal was sent.
+/// Returns the earliest allowed end of each session: one TTL after its last acknowledged renewal
+/// was sent, as measured by the fastest clock.
 pub(super) fn lease_ends(history: &History) -> BTreeMap<u64, Time> {
     let mut ends: BTreeMap<u64, Time> = BTreeMap::new();
     for renewed in &history.renewals {
@@ -57,8 +57,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let weather = Weather::of(facts);
     let mut ttls: BTreeMap<u64, u64> =
         facts.history.renewals.iter().map(|renewed| (renewed.session, renewed.ttl_ms)).collect();
-    // Each session's last renewal or opening in the log. A log without renewals can't show that an
-    // expiry is late.
+    // The time of each session's last renewal or opening in the log. If the log records no renewals
+    // at all, the check for late expiry is skipped.
     let mut renewed: BTreeMap<u64, Time> = BTreeMap::new();
     let exact = facts.history.entries.values().any(|entry| !entry.renewed.is_empty());
     for (&index, entry) in &facts.history.entries {
@@ -90,7 +90,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !exact {
         return;
     }
-    // A session that still holds claims at the end may be over the bound, too.
+    // A session that never expired, and still holds claims at the end, may also have exceeded the
+    // bound.
     let closed = closed(facts.history);
     for (session, from) in renewed.into_iter().filter(|(session, _)| !closed.contains_key(session)) {
         let Some(ttl_ms) = ttls.get(&session) else { continue };
@@ -103,8 +104,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if a repeated request reopened the session after it expired in this entry, and its
-/// client learned only of the reopened one. The client's lease then says nothing about the first.
+/// Returns true if a retried request reopened the session after it expired in this entry, and the
+/// client got its first acknowledgement only after that. The client's lease then covers the
+/// reopened session, so the expiry wasn't early.
 fn is_known_later(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
     let mut later = facts.history.entries.range(expired_in..);
     let again = later.find(|(_, entry)| entry.alive.iter().any(|(id, _)| *id == session));
@@ -112,7 +114,8 @@ fn is_known_later(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
     again.and_then(|(index, _)| facts.applied_at(*index)).is_some_and(|at| told.all(|told| told.acknowledged >= at))
 }
 
-/// Reports a session that lived too long, and names a clock that stood still as the cause.
+/// Reports a session that lived too long. If the state's clock stood still meanwhile, the report
+/// names that as the cause.
 fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, findings: &mut Findings) {
     let Some(stop) = facts.clock_stood(from, to) else {
         let went = facts.clock_at(from).zip(facts.clock_at(to)).map(|(before, after)| after.saturating_sub(before));
@@ -137,7 +140,8 @@ fn closed(history: &History) -> BTreeMap<u64, Time> {
     closing.collect()
 }
 
-/// The latest allowed expiry of a session that was last renewed at `from`, and expired at `at`.
+/// Returns the latest allowed expiry of a session that was last renewed at `from`, and did expire
+/// at `at`.
 pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
@@ -169,8 +173,8 @@ mod tests {
 
     const SECOND: Time = 1_000_000_000;
 
-    /// A session with a TTL of 10 s, opened at 0, renewed at 3 s, that expires at this second.
-    /// The log gets an entry every half second.
+    /// Builds a history with a session whose TTL is 10 s. It is opened at 0 s, renewed at 3 s, and
+    /// expires in the second `expired`. The log gets an entry every half second.
     fn session(expired: Option<u64>) -> History {
         let mut history = calls(vec![]);
         history.end = 60 * SECOND;
@@ -203,7 +207,8 @@ mod tests {
     fn an_early_end_is_rejected() {
         rejects(check, &session(Some(12)), "lasted until");
         rejects(check, &session(Some(11)), "lasted until");
-        // Clocks may run a little fast, and no more.
+        // A clock that runs 10 % fast explains the early expiry, but one that runs 0.1 % fast
+        // doesn't.
         let fast = History { drift_ppm_max: 100_000, ..session(Some(12)) };
         accepts(check, &fast);
         let fast = History { drift_ppm_max: 1_000, ..session(Some(12)) };
@@ -218,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_counts_only_for_the_life_that_its_client_knows() {
+    fn a_lease_does_not_cover_an_expiry_before_the_session_was_reopened() {
         let opened = || Entry { opened: vec![(7, 1_000)], ..Entry::default() };
         let expired = || Entry { expired: vec![7], ..Entry::default() };
         let reopened = || Entry { alive: vec![(7, 1_000)], ..Entry::default() };

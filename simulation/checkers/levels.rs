@@ -1,5 +1,5 @@
-//! The cluster's feature level never falls, and never exceeds a voter's. No entry needs a higher
-//! level, since older members couldn't read it.
+//! The cluster's feature level never falls, and never exceeds the level that any voter supports. No
+//! entry needs a level above the cluster's, since older members couldn't read such an entry.
 
 use super::Findings;
 use super::facts::Facts;
@@ -32,8 +32,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if the cluster's level exceeded the server's at that time. A server that joins
-/// while the level rises stops, and names the version to install.
+/// Returns true if the cluster's level exceeded the server's at that time. That happens to a server
+/// that joins while the level rises. It then exits, and names the version to install.
 pub(super) fn is_too_old(facts: &Facts<'_>, server: Server, at: Time) -> bool {
     let raised = facts.history.entries.iter().filter(|(index, _)| facts.shown_at(**index) <= at);
     let level = raised.filter_map(|(_, entry)| entry.level).max();
@@ -57,7 +57,8 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Three voters; these starts, and an entry at each of these moments that raises the level.
+    /// Builds a history with three voters. `starts` has the time, server and supported level of
+    /// each start, and `raised` the time and level of each entry that raises the level.
     fn history(starts: &[(Time, Server, u32)], raised: &[(Time, u32)]) -> History {
         let levels = starts.iter().map(|&(at, server, level)| Level { at, server, level }).collect();
         let voters = vec![Voters { index: 0, groups: vec![vec![1, 2, 3]] }];

@@ -15,7 +15,8 @@ use crate::report::words;
 /// Maximum search steps for one key.
 const STEPS_MAX: u64 = 1_000_000;
 
-/// A value's number: 0 is absent, and 1 is any value that no call mentions.
+/// A number that stands for a key's value. 0 means that the key is absent, and 1 stands for all
+/// values that no call saw or expected.
 type Value = u32;
 const NONE: Value = 0;
 const OTHER: Value = 1;
@@ -25,13 +26,13 @@ enum Op {
     Write(Value),
     /// Writes the second value if the key has the first.
     Swap(Value, Value),
-    /// The key has a value other than this one.
+    /// Observes that the key's value differs from this value.
     IsNot(Value),
     Is(Value),
     Delete,
 }
 
-/// A possible effect of unanswered calls, with the start times of those calls in order.
+/// An effect that unanswered calls may have had, with the sorted start times of those calls.
 struct Loose {
     effect: Op,
     starts: Vec<Time>,
@@ -41,7 +42,7 @@ struct Key {
     loose: Vec<Loose>,
 }
 
-/// The value, and how many of each kind of loose effects were used.
+/// The key's value, and for each `Loose` effect the number of times that the search has used it.
 type State = (Value, Vec<u32>);
 
 impl Model for Key {
@@ -228,7 +229,8 @@ fn gather<'a>(
         }
         Action::Delete { key } => write(key, Op::Delete, Some(Op::Is(NONE)), None),
         Action::PutAll { pairs } => {
-            // A reader that saw one of them saw all of them.
+            // The transaction is atomic, so a read of any of its values proves that all its writes
+            // took effect.
             let surely = pairs.iter().filter_map(|(_, value)| seen.get(value.as_str())).min().copied();
             for (key, value) in pairs {
                 write(key, Op::Write(number(value)), None, surely);
@@ -268,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_at_once_may_take_any_order() {
+    fn concurrent_calls_may_take_any_order() {
         accepts(
             check,
             &calls(vec![
@@ -308,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_comes_back_is_rejected() {
+    fn an_old_value_that_reappears_is_rejected() {
         let history = calls(vec![
             call(1, 10, 20, put("k", "x"), wrote(0)),
             call(1, 30, 40, put("k", "y"), wrote(0)),
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn comparisons_that_lie_are_rejected() {
+    fn comparisons_with_wrong_results_are_rejected() {
         let first = || call(1, 10, 20, put("k", "x"), wrote(0));
         let then = |action, ended| calls(vec![first(), call(2, 30, 40, action, ended)]);
         rejects(check, &then(swap("k", Some("x"), "y"), unchanged(0)), "no order");
@@ -374,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_history_with_many_at_once_is_decided() {
+    fn a_long_history_with_many_concurrent_calls_is_decided() {
         let mut all = Vec::new();
         for round in 0..500u64 {
             for client in 1..=8u64 {

@@ -5,7 +5,7 @@
 //! one TTL after its last acknowledged renewal was sent, or at any later time.
 //!
 //! Many waiters and shared owners allow too many orders to try. So the search first tries the order
-//! of the log, and tries the others only if that one doesn't explain the answers.
+//! of the log, and tries other orders only if the log's doesn't explain the answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +22,12 @@ const STEPS_MAX: u64 = 1_000_000;
 enum Op {
     /// The token becomes an owner, with its mode if a call states it.
     Grant(u64, Option<Mode>),
-    /// Removes those of these tokens that are owners.
+    /// Removes these tokens from the owners. Tokens that aren't owners are ignored.
     Leave(BTreeSet<u64>),
     Owners(Vec<u64>),
     Owner(u64),
     NotOwner(u64),
-    /// Sets the permits. With `None`, the claims determine them.
+    /// Sets the number of permits. With `None`, the number that the claims state applies.
     Permits(Option<u32>),
 }
 
@@ -176,10 +176,11 @@ fn check_lock(
     for (token, claim) in &mut claims {
         match claim.session.map(|session| ends.get(&session)) {
             Some(Some(end)) => claim.may_go(*end),
-            // Its session is unknown, so it may end at any time.
+            // The claim's lease is unknown, so the claim may end at any time.
             Some(None) | None => claim.may_go(0),
         }
-        // A latch resigns without a recorded call, so only the log shows when.
+        // A `LeaderLatch` resigns without a recorded call, so only the log shows when its claim
+        // ends.
         if let Some(ended) = facts.claims.get(token).and_then(|claim| claim.ended) {
             claim.may_go(facts.gone_at(ended));
         }
@@ -209,8 +210,9 @@ fn check_lock(
     }
 }
 
-/// Returns true if some legal order has claims granted and ended when the log says so. This only
-/// narrows the choices that `model` and `ops` allow, so such an order is legal for them too.
+/// Returns true if there is a legal order in which claims are granted and ended at the times that
+/// the log shows. Fixing those times only narrows the choices that `model` and `ops` allow, so such
+/// an order is also legal for the full search.
 fn is_legal_as_logged(facts: &Facts<'_>, model: &Lock, ops: &[Timed<Op>]) -> bool {
     let mut narrowed = Vec::new();
     for timed in ops {
@@ -252,7 +254,8 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             }
             (Action::Describe { .. }, Ended::Ok(Answer::Queue { owners, .. })) => {
                 for token in owners {
-                    // The claim's own call may be unanswered, so its start is unknown.
+                    // The call that made this claim may be unanswered, so the claim may have begun
+                    // at any time.
                     let new = Claim { mode: None, session: None, start: 0, end: call.end, goes: None };
                     let claim = claims.entry(*token).or_insert(new);
                     claim.end = claim.end.min(call.end);
@@ -261,8 +264,8 @@ fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
             _ => {}
         }
     }
-    // A claim that was seen before its call ended was still made by that call, or by an earlier
-    // unanswered one.
+    // An earlier, unanswered call of the same session may have made the claim. So the claim may be
+    // as old as that call.
     for call in calls.iter().filter(|call| call.ended == Ended::Unknown) {
         if let Action::Acquire { session, .. } = &call.action {
             let same = claims.values_mut().filter(|claim| claim.session == Some(*session));
@@ -346,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn handing_over_is_accepted() {
+    fn a_lock_that_is_handed_over_is_accepted() {
         accepts(
             check,
             &locks(vec![
@@ -362,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn sharing_is_accepted_and_too_many_are_rejected() {
+    fn shared_owners_are_accepted_up_to_the_permits() {
         let taken = |modes: &[Mode]| {
             let both = (1..).zip(modes).map(|(n, mode)| call(n as u32, n, n + 1, acquire("l", *mode, n), token(n)));
             locks(both.collect())
@@ -376,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn permits_that_are_set_count_instead_of_those_that_claims_name() {
+    fn set_permits_override_those_that_claims_state() {
         let with = |permits, ended| {
             let set = Action::SetPermits { lock: "l".into(), permits };
             let taken =
@@ -390,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_may_be_gone_when_its_lease_can_be_over_and_no_sooner() {
+    fn an_owner_may_vanish_only_once_its_lease_may_have_ended() {
         let next =
             |at| locks(vec![call(1, 1, 2, acquire("l", X, 1), token(5)), call(2, 3, at, acquire("l", X, 2), token(6))]);
         rejects(check, &next(9), "no order");
@@ -423,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_that_come_back_or_stay_are_rejected() {
+    fn owners_that_reappear_or_outlast_their_release_are_rejected() {
         let first = || vec![call(1, 1, 2, acquire("l", X, 1), token(5)), call(1, 3, 4, release("l", 1, 5), done())];
         for (action, ended) in [
             (describe("l"), owners(&[5], 0)),
@@ -442,8 +445,9 @@ mod tests {
     }
 
     #[test]
-    fn many_readers_that_may_go_at_any_time_are_decided_by_the_log() {
-        // Nobody got an answer to its claim. Each of the descriptions shows another forty owners.
+    fn many_readers_that_may_leave_at_any_time_are_decided_by_the_log() {
+        // No call made these claims, so they may end at any time. The two descriptions of the lock
+        // show forty different owners each.
         let tokens = |round: u64| (1..=40).map(move |n| round * 100 + n);
         let shown = |round| owners(&tokens(round).collect::<Vec<_>>(), 0);
         let mut history =

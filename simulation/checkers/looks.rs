@@ -15,7 +15,8 @@ use crate::history::{
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.history.known.is_empty() {
-        // Torture reads the log from outside, and has its own check for this.
+        // This history comes from real processes, whose log is reconstructed from watches.
+        // `watched_log::described` checks such histories.
         return;
     }
     let mut shown: BTreeMap<u64, Vec<Shown<'_>>> = BTreeMap::new();
@@ -29,7 +30,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let revision = there.revision_after(entry);
         if revision > there.revision {
-            // The previous revision is complete.
+            // No later entry has the previous revision, so reads at that revision that are still
+            // unmatched are wrong.
             report(shown.remove(&there.revision), &there, findings);
         }
         let changed = there.follow(facts, index, entry);
@@ -143,7 +145,7 @@ impl<'a> LogState<'a> {
         }
     }
 
-    /// Returns a lock's tokens, each with true if it is an owner.
+    /// Returns a lock's tokens in order, each with a flag that is true for an owner.
     fn queue(&self, lock: &str) -> impl Iterator<Item = (u64, bool)> + '_ {
         self.queues.0.get(lock).into_iter().flatten().map(|(token, (_, owns))| (*token, *owns))
     }
@@ -176,8 +178,8 @@ mod tests {
 
     const X: Mode = Mode::Exclusive;
 
-    /// Session 1 takes `a`, session 2 waits for it and takes `b`; then session 1 goes, and `a` is
-    /// session 2's.
+    /// Builds a history with this one call. Session 1 takes lock `a`. Session 2 waits for `a`, and
+    /// takes `b`. Then session 1 ends, and session 2 gets `a`.
     fn history(action: Action, ended: Ended) -> History {
         let mut history = calls(vec![call(1, 1, 90, action, ended)]);
         let bound = |mut entry: Entry| {
@@ -212,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_that_of_its_revision() {
+    fn a_described_queue_must_match_its_revision() {
         let queue = |owners: &[u64], waiters: &[u64], revision| {
             let (owners, waiters) = (owners.to_vec(), waiters.to_vec());
             history(describe("a"), Ended::Ok(Answer::Queue { owners, waiters, revision }))
@@ -229,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_whole_and_in_order() {
+    fn a_list_must_be_complete_and_in_order() {
         let locks = |after: &str, limit| Look::Locks { prefix: String::new(), after: after.into(), limit };
         let (a, b) = ("a of 1: 1 own it, 1 wait", "b of 3: 1 own it, 0 wait");
         accepts(check, &told(locks("", 5), &[a, b], 3));
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_has_its_keys_alone() {
+    fn a_session_shows_only_its_own_keys() {
         let (a, b) = (key("a", 2), key("b", 2));
         accepts(check, &told(Look::Keys { session: 2 }, &[&a, &b], 3));
         rejects(check, &told(Look::Keys { session: 2 }, &[&a], 3), &b);

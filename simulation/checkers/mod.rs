@@ -1,9 +1,9 @@
-//! The guarantees, one in each file. Each checker reads a [`History`] and reports violations. Each
-//! has tests with handwritten histories: some that it must reject, and others that look strange but
-//! are correct.
+//! The checkers of the guarantees, one in each file. Each checker reads a [`History`] and reports
+//! violations. Each has tests with handwritten histories: some that it must reject, and others that
+//! look strange but are correct.
 //!
-//! To add a checker, write a file with the claim as its first sentence and a function `check`, and
-//! add a line to [`CHECKERS`]. [`facts`] and [`weather`] compute once the facts that several
+//! To add a checker, write a file with the guarantee as its first sentence and a function `check`,
+//! and add a line to [`CHECKERS`]. [`facts`] and [`weather`] compute once the facts that several
 //! checkers need. [`search`] looks for a legal order of calls.
 
 mod agreement;
@@ -171,7 +171,7 @@ pub fn check(history: &History) -> Verdict {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_manual_lists_each_one() {
+    fn the_manual_lists_each_checker() {
         let manual = include_str!("../../docs/simulation.md");
         let missing: Vec<&str> = super::names().filter(|name| !manual.contains(&format!("| `{name}` | "))).collect();
         assert_eq!(missing, [""; 0], "docs/simulation.md must state each promise");

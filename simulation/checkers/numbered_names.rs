@@ -9,7 +9,7 @@ use super::{
 };
 use crate::history::{Action, Answer, Ended, Version};
 
-/// Digits that the state appends.
+/// The number of digits that the state appends to a sequential name.
 const DIGITS: usize = 20;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -44,7 +44,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Parses the number of a sequential name. The workload creates those below `q/`.
+/// Parses the number of a sequential name. The workload creates all such names below `q/`.
 fn number(key: &str) -> Option<u64> {
     let name = key.strip_prefix("q/")?;
     name.get(name.len().checked_sub(DIGITS)?..)?.parse().ok()
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_was_not_given_is_rejected() {
+    fn a_name_that_was_never_issued_is_rejected() {
         let told = |number, revision| Ended::Ok(Answer::Named { key: key("a", number), revision });
         rejects(check, &named(&[("a", 1)], told(2, 1)), "no such key");
         rejects(check, &named(&[("b", 1)], told(1, 1)), "no such key");

@@ -9,7 +9,7 @@ use super::transactions;
 use crate::history::{Action, Answer, Call, Ended, Version};
 use crate::report::words;
 
-/// Versions by their values, which are unique.
+/// The versions of keys, indexed by value. Each call writes a unique value.
 type ByValue<'a> = BTreeMap<&'a str, Vec<&'a Version>>;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -44,7 +44,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     deletions(facts, findings);
 }
 
-/// Returns the keys and values that a call may write. Other checkers judge whether it should.
+/// Returns the keys and values that a call may write. Other checkers decide whether it should have
+/// written them.
 fn perhaps(call: &Call) -> Vec<(&str, &str)> {
     match &call.action {
         Action::PutNext { prefix, value } => vec![(prefix, value)],
@@ -171,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_that_was_denied_is_rejected() {
+    fn an_effect_of_a_refused_call_is_rejected() {
         let x = [version(1, "a", Some("x"))];
         rejects(check, &one(put("a", "x"), refused(), &x), "not done");
         rejects(check, &one(swap("a", None, "x"), unchanged(0), &x), "not done");

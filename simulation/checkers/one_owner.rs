@@ -1,7 +1,7 @@
 //! The log never shows conflicting owners of a lock. No client believes that it owns a lock after a
 //! conflicting claim was granted.
 //!
-//! The second promise needs clocks that drift by less than the allowance.
+//! The second guarantee needs clocks that drift by less than the allowance.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,8 @@ type Owners = BTreeMap<u64, Option<Mode>>;
 #[derive(Default)]
 struct Lock {
     owners: Owners,
-    /// The entry and token of the last grant, and of the last grant that wasn't shared.
+    /// The entry and token of the last grant. `granted_alone` has those of the last grant that
+    /// wasn't shared.
     granted: Option<(u64, u64)>,
     granted_alone: Option<(u64, u64)>,
     permits: Permits,
@@ -30,13 +31,14 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut locks: BTreeMap<&str, Lock> = BTreeMap::new();
     let mut beliefs: Vec<&Belief> = facts.history.beliefs.iter().collect();
     beliefs.sort_by_key(|belief| belief.at);
-    // An owner learns of a forced release later, and only if it listens.
+    // Ignore an owner's beliefs once a forced release of its token has begun. The owner learns of
+    // that release late, or not at all.
     let taken: BTreeMap<u64, Time> = taken_away(facts.history.calls.iter().rev()).collect();
     beliefs.retain(|belief| taken.get(&belief.token).is_none_or(|from| belief.at < *from));
     let mut beliefs = beliefs.into_iter().filter(|_| facts.history.clocks_within_allowance).peekable();
     let mut now = 0;
     for (&index, entry) in &facts.history.entries {
-        // An entry without a known time gets that of the entry before.
+        // If an entry's apply time is unknown, use the time of the previous entry.
         now = facts.applied_at(index).unwrap_or(now).max(now);
         while let Some(belief) = beliefs.next_if(|belief| belief.at < now) {
             believes(facts, &locks, belief, findings);
@@ -168,7 +170,7 @@ mod tests {
         history
     }
 
-    /// Token 1 until 20, then token 2.
+    /// Builds a history in which token 1 owns the lock until time 20, and token 2 from then on.
     fn handed_over() -> History {
         let mut history = calls(vec![]);
         log(
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn permits_that_are_set_count_instead_of_those_that_claims_name() {
+    fn set_permits_override_those_that_claims_state() {
         let with = |set: &[u32]| {
             let mut history = granted(&[Mode::Permits(2), Mode::Permits(2), Mode::Permits(2)]);
             for (index, set) in (1..).zip(set) {
@@ -221,17 +223,18 @@ mod tests {
         };
         accepts(check, &with(&[3]));
         rejects(check, &with(&[3, 2, 2]), "together");
-        // Existing owners stay, and an earlier claim may have been granted before the change.
+        // Lowering the permits removes no owner, and a claim in the same entry may have been
+        // granted before the change.
         accepts(check, &with(&[3, 3, 1]));
         rejects(check, &with(&[3, 0, 0]), "together");
     }
 
     #[test]
-    fn belief_before_another_is_granted_is_accepted() {
+    fn a_belief_before_the_next_grant_is_accepted() {
         accepts(check, &believed(19, 1));
         accepts(check, &believed(20, 2));
         accepts(check, &believed(99, 2));
-        // The promise doesn't hold for clocks beyond the allowance.
+        // The guarantee doesn't hold if clocks drift by more than the allowance.
         let wild = History { clocks_within_allowance: false, ..believed(30, 1) };
         accepts(check, &wild);
         // The claim has ended, but no other one is granted yet.
@@ -241,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn belief_while_another_was_granted_is_rejected() {
+    fn a_belief_after_the_next_grant_is_rejected() {
         rejects(check, &believed(20, 1), "token 2");
         rejects(check, &believed(99, 1), "token 2");
         rejects(check, &believed(12, 2), "wasn't granted then");

@@ -1,11 +1,12 @@
-//! Tracks the permits that calls have set for a semaphore. With `None`, each claim's own number
-//! counts.
+//! Tracks the permits that calls have set for a semaphore. `None` means that no call has set them,
+//! so that the number stated in each claim applies.
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permits {
     /// The permits after the last entry.
     pub now: Option<u32>,
-    /// The permits before and during that entry. The order of its claims and changes is unknown.
+    /// Each value that the permits had before and during the last entry. All of them count, because
+    /// the order of claims and changes within an entry is unknown.
     meanwhile: Vec<Option<u32>>,
 }
 
@@ -19,8 +20,8 @@ impl Permits {
         }
     }
 
-    /// Returns the most owners that the last entry may have admitted, for claims that state `named`
-    /// permits.
+    /// Returns the largest number of owners that the last entry may have admitted, if the claims
+    /// state `named` permits.
     pub fn most(&self, named: u32) -> u32 {
         let all = self.meanwhile.iter().chain([&self.now]);
         all.map(|set| set.unwrap_or(named)).max().unwrap_or(named)

@@ -9,7 +9,8 @@ use super::{
 use crate::history::Failure;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    // The checker `levels` judges whether a server may be too old.
+    // A server may exit because its version is too old. The checker `levels` decides whether the
+    // level was raised correctly.
     let expected = |failure: &&Failure| failure.excused || is_too_old(facts, failure.server, failure.at);
     for failure in facts.history.failures.iter().filter(|failure| !expected(failure)) {
         findings.broken(failure.at, format!("server {} ended by itself: {}", failure.server, failure.why));
@@ -40,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_ends_without_an_excuse_is_rejected() {
+    fn a_server_that_exits_without_a_disk_fault_is_rejected() {
         let failed = |excused| {
             let failures = vec![Failure { at: 5, server: 2, why: "its snapshot is damaged".into(), excused }];
             History { failures, ..History::default() }

@@ -1,8 +1,8 @@
 //! Property tests: all checkers accept the histories of a correct cluster, and some checker rejects
 //! a history with one mistake.
 //!
-//! The cluster here is a map and some queues. Many calls overlap, and each takes effect at one
-//! moment between its start and its end.
+//! The cluster is modelled by a map and some queues. Many calls overlap, and each takes effect at
+//! one moment between its start and its end.
 
 use std::collections::BTreeMap;
 

@@ -40,8 +40,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     given_up(facts, findings);
 }
 
-/// Describes a violation in a queue. `granted` holds the new owners; older ones may exceed the
-/// permits if those were lowered.
+/// Describes a violation in a queue, if there is one. `granted` holds the new owners. Only they are
+/// checked against the permits, since older owners stay when the permits are lowered.
 fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String> {
     let mut owners = 0;
     let first = queue.values().next().and_then(|(mode, _)| *mode)?;
@@ -109,11 +109,11 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(history.end, format!("{name}: token {token} was released and is still there"));
             }
         } else if let Some(from) = first.get(token).filter(|_| !held.contains(token)) {
-            // One of the calls that had begun by then made the claim. A call whose link broke may
-            // have made several.
+            // Any call that had begun when the claim appeared may have made it, so take the latest
+            // end of those. A call whose connection broke may have made several claims.
             let calls = asked.get(&(name, claim.session)).into_iter().flatten();
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
-            // Time in which no entry is applied doesn't count.
+            // Extend the bound by the time in which the cluster applied no entries.
             let latest = |last: Time| last.saturating_add(WITHDRAWN_AFTER + weather.idle(last, until));
             if let Some(last) = last.filter(|last| latest(*last) < until) {
                 let what = format!(
@@ -121,7 +121,7 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                     time(until),
                     time(last)
                 );
-                // Report the time at which the claim should have ended.
+                // Report the violation at the time when the caller gave up.
                 findings.broken(last, what);
             }
         }
@@ -138,7 +138,8 @@ mod tests {
     const S: Mode = Mode::Shared;
     const P: Mode = Mode::Permits(2);
 
-    /// Claims of sessions 1, 2, … with tokens 1, 2, …, granted or not.
+    /// Builds a history with one claim for each pair of a mode and a flag that says whether it is
+    /// granted. Sessions and tokens count from 1.
     fn queue(claimed: &[(Mode, bool)]) -> History {
         let mut history = calls(vec![]);
         log(
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn permits_that_are_set_count_instead_of_those_that_claims_name() {
+    fn set_permits_override_those_that_claims_state() {
         let with = |claimed: &[(Mode, bool)], sets: &[(u64, u32)]| {
             let mut history = queue(claimed);
             for (index, set) in sets {
@@ -242,11 +243,12 @@ mod tests {
         };
         accepts(check, &busy(left_at(20_000_000_000)));
         rejects(check, &busy(left_at(40_000_000_000)), "nobody waited");
-        // Another call made the claim. Its link broke, and it was granted a second claim.
+        // The claim may belong to a longer call, which made a second claim after its connection
+        // broke.
         let mut again = busy(left_at(40_000_000_000));
         again.calls.push(call(2, 2, 39_000_000_000, acquire("l", X, 2), token(9)));
         accepts(check, &again);
-        // Nothing was applied at all meanwhile.
+        // The withdrawal may be late if the cluster applied no entries meanwhile.
         accepts(check, &left_at(40_000_000_000));
     }
 }

@@ -38,11 +38,12 @@ fn one_leader(leaders: &[Led], findings: &mut Findings) {
     }
 }
 
-/// Checks that each vote that a server has sent is on its disk. Otherwise it could vote for another
-/// candidate in that term.
+/// Checks that each vote that a server has sent is on its disk. Otherwise the server could vote for
+/// another candidate in the same term after a restart.
 fn votes_kept(history: &History, findings: &mut Findings) {
     for log in &history.logs {
-        // A lost disk excuses earlier votes. The leader makes sure that this does no harm.
+        // Ignore votes from before a lost disk. The leader makes that loss harmless, because the
+        // server may not vote until it is readmitted.
         let since = lost_disk(history, log.server, log.at).unwrap_or_default();
         let given =
             history.votes.iter().filter(|voted| voted.server == log.server && (since..=log.at).contains(&voted.at));
@@ -75,7 +76,8 @@ fn candidate(term: u64) -> String {
 fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
     for pair in facts.history.voters.windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
-        // A quorum of two groups has a majority of each, so one pair of groups is enough.
+        // A quorum of a joint configuration has a majority of each of its groups. So it is enough
+        // that one old and one new group overlap.
         let meet = before.groups.iter().any(|one| after.groups.iter().any(|other| majorities_meet(one, other)));
         if !meet {
             let what = format!(
@@ -90,7 +92,7 @@ fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
 /// Returns true if every majority of one group overlaps every majority of the other.
 fn majorities_meet(one: &[u64], other: &[u64]) -> bool {
     let common = one.iter().filter(|voter| other.contains(voter)).count();
-    // Each majority takes as few common voters as possible.
+    // In the worst case, each majority contains as few of the common voters as possible.
     let needs = |group: &[u64]| (group.len() / 2 + 1).saturating_sub(group.len() - common);
     needs(one) + needs(other) > common
 }
@@ -144,8 +146,8 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
                 );
                 findings.broken(log.at, what);
             }
-            // Each founder writes an entry 0 of its own, and 0 also means that nothing is
-            // committed.
+            // Skip entry 0: each founder writes its own, and a committed index of 0 means that
+            // nothing is committed.
             for (&index, &entry) in log.entries.iter().filter(|(index, _)| (1..=log.committed).contains(*index)) {
                 let (first, since) = *known.entry(index).or_insert((entry, log.at));
                 if first != entry {
@@ -167,7 +169,8 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if a snapshot on that server covers this entry. The log is purged only later.
+/// Returns true if the server has installed a snapshot that covers this entry. Its log may still
+/// have older entries, since it is purged only later.
 fn installed(facts: &Facts<'_>, log: &Log, index: u64) -> bool {
     let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
     applied.any(|applied| applied.server == log.server && applied.installed && applied.index >= index)
@@ -194,8 +197,8 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     }
     let has = |server: &u64| {
         let log = together.iter().find(|log| log.server == *server);
-        // An unsampled or lost disk may have had the entry. So had one that purged it, or whose
-        // snapshot covers it.
+        // Count a disk that wasn't sampled or was lost, since it may have had the entry. Also count
+        // a disk that has purged the entry, or whose snapshot covers it.
         log.is_none_or(|log| {
             lost_disk(facts.history, *server, log.at).is_some_and(|lost| !installed_since(facts, log, lost))
                 || log.entries.get(&index) == Some(&entry)
@@ -209,7 +212,8 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
         None => format!("server {} has none", log.server),
     });
     let ends: Vec<String> = ends.collect();
-    // The voters at that entry, or at a later one that a leader already uses.
+    // The quorum may be one of the voters at that entry, or of any later set of voters, since a
+    // leader uses a new set before it is committed.
     let by_entry = voters.partition_point(|voters| voters.index <= index).saturating_sub(1);
     if voters.first().is_some_and(|first| first.index <= index)
         && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum))
@@ -248,7 +252,8 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// A log with these terms from index 1 on. An entry's content is its term.
+    /// Builds a log whose entries have these terms, from index 1 on. An entry's content equals its
+    /// term.
     fn log(server: u64, at: Time, terms: &[u64], committed: u64) -> Log {
         Log { server, at, entries: (1..).zip(terms.iter().map(|term| (*term, *term))).collect(), committed, vote: 0 }
     }
@@ -286,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn voters_that_are_swapped_at_once_are_rejected() {
+    fn a_voter_swapped_without_a_joint_configuration_is_rejected() {
         let of = |voters: &[&[&[u64]]]| {
             let groups = |groups: &&[&[u64]]| groups.iter().map(|group| group.to_vec()).collect();
             let voters = (1..).zip(voters).map(|(index, now)| Voters { index, groups: groups(now) });
@@ -306,9 +311,9 @@ mod tests {
         let of = |server, vote| Log { vote, ..log(server, 10, &[1], 0) };
         let told = |votes, logs| History { votes, ..history(&[], logs) };
         accepts(check, &told(voted(3), vec![of(1, 3), of(2, 2)]));
-        // It was asked again, later.
+        // The disk may have a newer vote than the recorded one.
         accepts(check, &told(voted(3), vec![of(1, 4)]));
-        // The server votes after the power cut.
+        // The disk was sampled before the server voted.
         let before = Log { at: 4, ..of(1, 2) };
         accepts(check, &told(voted(3), vec![before]));
         rejects(check, &told(voted(3), vec![of(1, 2)]), "voted for");
@@ -339,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn committed_without_a_quorum_is_rejected() {
+    fn a_commit_without_a_quorum_is_rejected() {
         let few = vec![log(1, 10, &[1, 1], 2), log(2, 10, &[1], 1), log(3, 10, &[1], 1)];
         rejects(check, &history(&[], few.clone()), "no quorum");
         // Both groups count while voters are being changed.

@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn another_state_is_rejected() {
+    fn a_state_of_another_revision_is_rejected() {
         rejects(check, &asked(get("a/1"), &[seen("a/1", "y", 2)], 3), "revision 3");
         rejects(check, &asked(get("a/1"), &[seen("a/1", "x", 1)], 2), "revision 2");
         rejects(check, &asked(list(), &[seen("a/1", "y", 2)], 2), "a/2");

@@ -35,7 +35,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         if let Some(before) = lives.insert((*server, *life), applied) {
             let after = before.index;
             match installed {
-                // A snapshot that isn't newer than the replica does no harm.
+                // A snapshot at the replica's own index is harmless. Only an older one is a
+                // violation.
                 true if *index < after => {
                     findings
                         .broken(*at, format!("server {server} went back from entry {after} to a snapshot of {index}"));
@@ -96,7 +97,8 @@ mod tests {
     use super::check;
     use crate::history::{Account, Applied, Difference, History};
 
-    /// Server, life, index, hash, installed; the revision is the index.
+    /// Builds a history from tuples of a server, its life, an index, a hash, and whether a snapshot
+    /// was installed. Each revision equals its index.
     fn replicas(applied: &[(u64, u32, u64, u64, bool)]) -> History {
         let all = (1..).zip(applied).map(|(at, &(server, life, index, hash, installed))| Applied {
             server,

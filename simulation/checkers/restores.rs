@@ -1,5 +1,5 @@
-//! A restored cluster keeps the owners and leases of its backup, has no waiters, and gives only
-//! tokens beyond the jump.
+//! A restored cluster keeps the owners and leases of its backup, and has no waiters. Its new tokens
+//! are higher than the backup's revision plus the revisions that the restore skips.
 
 use super::{Findings, facts::Facts};
 use crate::history::Restore;

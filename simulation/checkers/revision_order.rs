@@ -72,7 +72,7 @@ fn shown(call: &Call) -> Option<u64> {
 
 fn revision(call: &Call) -> Option<u64> {
     match &call.ended {
-        // The caller chose that revision.
+        // A compaction's answer only repeats the revision that the caller chose.
         _ if matches!(call.action, Action::Compact { .. }) => None,
         Ended::Ok(answer) => answer.revision(),
         _ => None,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn revisions_that_jump_or_come_again_are_rejected() {
+    fn revisions_that_jump_or_repeat_are_rejected() {
         for second in [1, 3, 5] {
             let mut history = calls(vec![]);
             let [first, second] = [3, second].map(|revision| changes(&[version(revision, "a", Some("x"))]));

@@ -2,22 +2,22 @@
 //! concurrent objects", 1993) and Lowe's cache ("Testing for linearizability", 2017).
 //!
 //! The search places one call at a time, after all calls that ended before its start. It backtracks
-//! when no call fits. It visits each pair of placed calls and state once. Three rules keep it
-//! short:
+//! when no call fits. It visits each combination of placed calls and state only once. Three rules
+//! keep the search short:
 //!
 //! - A read that fits is placed at once, since it can't fit better later.
 //! - Among the other calls, the one that ended first is tried first.
 //! - Expiry and unanswered calls are part of the model, not of the calls.
 //!
-//! The crate `todc-utils` doesn't support unanswered calls, and `stateright` needs histories that
-//! fit its actors.
+//! The crate `todc-utils` doesn't support unanswered calls, and `stateright` needs histories in the
+//! form of its actor model.
 
 use std::collections::HashSet;
 use std::hash::Hash;
 
 use crate::history::Time;
 
-/// A call that must have its place in the order.
+/// A call that the order must include.
 #[derive(Clone, Debug)]
 pub(super) struct Timed<O> {
     pub start: Time,
@@ -37,7 +37,8 @@ pub(super) trait Model {
     /// Returns true if the call never changes the state.
     fn reads_only(&self, op: &Self::Op) -> bool;
 
-    /// Returns the states that can follow without a call, from causes that began by `until`.
+    /// Returns the states that can follow without a call, such as by an expiry or an unanswered
+    /// call. Only causes that began by `until` count.
     fn by_itself(&self, state: &Self::State, until: Time) -> Vec<Self::State>;
 }
 
@@ -46,8 +47,8 @@ pub(super) trait Model {
 pub(super) enum Order<S> {
     /// There is a legal order.
     Legal,
-    /// No order is legal. Holds the call that didn't fit in the longest attempt, and the state
-    /// there.
+    /// No order is legal. Holds the call that didn't fit in the attempt that got furthest, and the
+    /// state at that point.
     None { stuck: usize, state: S },
     /// The search ran out of steps.
     TooLong,
@@ -118,7 +119,8 @@ struct Search<'a, M: Model> {
     calls: &'a [Timed<M::Op>],
     left: Remaining,
     seen: HashSet<(usize, Box<[u64]>, M::State)>,
-    /// The longest attempt: the number of calls left, the first of them to end, and the state.
+    /// The attempt that got furthest: the number of calls that it left unplaced, the one of those
+    /// that ended first, and the state.
     farthest: Option<(usize, usize, M::State)>,
     steps: u64,
 }

@@ -1,9 +1,10 @@
-//! No leader stamps an entry behind the state's clock. That clock would stand still until the
-//! stamps catch up, and sessions would live longer by the difference.
+//! No leader gives an entry a timestamp that is behind the state's clock. That clock would stand
+//! still until the timestamps catch up, and sessions would live longer by the difference.
 
 use super::{Findings, facts::Facts};
 
-/// Tasks of one leader may propose their entries in another order than they stamped them.
+/// The tolerance for timestamps. A leader's tasks may propose their entries in a different order
+/// than they stamped them.
 const BEHIND_MS_MAX: u64 = 50;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {

@@ -1,5 +1,5 @@
-//! A write is done only while the rules allow it, in its connection's order, and never in another
-//! user's session. The rules refuse only writes that they forbid.
+//! A write takes effect only while the access rules allow it, only in its connection's order, and
+//! never in another user's session. A write is denied only if the rules forbid it.
 
 use std::collections::BTreeMap;
 
@@ -34,9 +34,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 /// One version of the access rules.
 struct Rules {
     revision: u64,
-    /// True if they allow the workload's writes; `None` if that is unknown.
+    /// True if the rules allow the workload's writes; `None` if that is unknown.
     allow: Option<bool>,
-    /// The keyspace's revision and the time at which they came into force.
+    /// The keyspace's revision when the rules came into force. `from` is the time of that.
     after: u64,
     from: u64,
 }
@@ -51,7 +51,7 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     let mut all = vec![Rules { revision: 0, allow, after: 0, from: 0 }];
     for (index, entry) in &facts.history.entries {
         for (revision, after) in &entry.rules {
-            // The content of an unanswered change is unknown.
+            // If the call that changed the rules got no answer, it is unknown what they allow.
             allow = changes.get(revision).and_then(|change| change.or(allow));
             all.push(Rules { revision: *revision, allow, after: *after, from: facts.shown_at(*index) });
         }
@@ -118,7 +118,8 @@ mod tests {
         call(1, 1, 90, action, Ended::Unknown)
     }
 
-    /// A log with these writes in order. Each entry's other effects come before its write.
+    /// Builds a history with these writes in order. Within each entry, the other effects come
+    /// before the write.
     fn history(writes: &[(Terms, Entry)]) -> History {
         let values: Vec<String> = (1..=writes.len()).map(|number| format!("v{number}")).collect();
         let mut history = calls(values.iter().zip(writes).map(|(value, (terms, _))| write(*terms, value)).collect());
@@ -129,7 +130,7 @@ mod tests {
         history
     }
 
-    /// Adds answered changes of the rules.
+    /// Adds acknowledged calls that change the rules.
     fn ruled(mut history: History, rules: &[(u64, Option<bool>)]) -> History {
         let told = rules.iter().map(|(revision, allows)| {
             let ended = Ended::Ok(Answer::Rules { revision: *revision });
@@ -152,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_by_rules_that_allow_it_is_rejected() {
+    fn a_denial_of_a_write_that_the_rules_allow_is_rejected() {
         let at = |rules, after| Entry { rules: vec![(rules, after)], ..Entry::default() };
         let refused_at = |start, end| {
             let mut history = ruled(
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_over_a_connection_that_was_left_is_rejected() {
+    fn a_write_over_a_sessions_former_connection_is_rejected() {
         let order = |connection, sequence| Terms::Order { session: 7, connection, sequence };
         let attached = || Entry { attached: vec![(7, 2, 1)], ..Entry::default() };
         accepts(check, &history(&[(order(1, 1), Entry::default()), (order(2, 2), attached())]));

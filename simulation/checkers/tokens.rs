@@ -65,7 +65,7 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         if let Some((other, ..)) = owners.insert(token, (call, lock, *session)).filter(|(other, name, owner)| {
-            // A session belongs to one client.
+            // A token may be returned again only for the same lock, session and client.
             (*name, *owner, other.client) != (lock, *session, call.client)
         }) {
             findings.broken(call.end, format!("token {token} for two claims: {}; {}", say(other), say(call)));
@@ -79,8 +79,9 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the start of each session's first call for a lock that got no token, or a repeated one.
-/// A later call may receive that call's older claim.
+/// For each lock and session, returns the start of the first call that got no token, or got a token
+/// that an earlier call had received. Later calls may be answered with that call's claim, so their
+/// tokens can be old.
 fn earlier(calls: &[Call]) -> BTreeMap<(&str, u64), Time> {
     let mut earlier = BTreeMap::new();
     let mut told = BTreeMap::new();

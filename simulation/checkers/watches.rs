@@ -41,7 +41,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 struct Following<'a> {
     facts: &'a Facts<'a>,
     watch: &'a Watch,
-    /// All changes of its range.
+    /// All changes in the watch's range.
     changes: &'a [&'a Version],
     /// The first revision that the watcher hasn't received; `None` while that is unknown.
     next: Option<u64>,
@@ -184,7 +184,8 @@ mod tests {
         version(revision, key, Some(value))
     }
 
-    /// Revisions 1 to 5, of which `a/` has 1, 3 (twice) and 5; each at ten times its number.
+    /// Builds a history with one watch, and revisions 1 to 5 at the times 10 to 50. The prefix `a/`
+    /// changes in revisions 1, 3 (two keys) and 5.
     fn watched(from: u64, snapshot: bool, told: Vec<(Time, Told)>, to_the_end: bool) -> History {
         let mut history = calls(vec![call(1, 25, 26, Action::Compact { revision: 2 }, wrote(2))]);
         log(
@@ -228,7 +229,7 @@ mod tests {
         // The watch starts at an unknown revision.
         accepts(check, &watched(0, false, vec![(35, three()), (55, five())], true));
         accepts(check, &watched(0, false, vec![(35, progress(3)), (55, five())], true));
-        // The watch didn't stay to the end.
+        // The watch was closed before the world's end, so it may miss later changes.
         accepts(check, &watched(1, false, vec![(35, one())], false));
         let found = vec![seen("a/1", "z", 3), seen("a/2", "w", 3)];
         let snapshot = Told::Snapshot { revision: 4, found };
@@ -237,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn twice_or_out_of_order_is_rejected() {
+    fn repeated_or_reordered_events_are_rejected() {
         rejects(check, &from_one(vec![one(), one(), three(), five()]), "once more");
         rejects(check, &from_one(vec![one(), three(), three(), five()]), "once more");
         rejects(check, &from_one(vec![progress(2), one()]), "progress to 2");
@@ -255,8 +256,8 @@ mod tests {
         rejects(check, &from_one(vec![one(), progress(3)]), "progress to 3");
     }
 
-    /// Regression from a torture run: after the final read of the keyspace, which the remaining
-    /// watches had caught up with, a server still applied a write whose caller had long given up.
+    /// A server may apply a write whose caller has long given up, even after the final read of the
+    /// keyspace. The watches that stayed to the end have caught up only with that read.
     #[test]
     fn a_watch_may_miss_changes_after_the_final_read() {
         let mut history = from_one(vec![one(), three()]);

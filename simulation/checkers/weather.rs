@@ -1,5 +1,5 @@
-//! The periods in which entries were applied slowly or not at all. Checkers extend their time
-//! bounds by these.
+//! Computes the periods in which faults slowed or stopped the cluster. Checkers extend their time
+//! bounds by these periods.
 
 use super::facts::Facts;
 use crate::history::{History, Time};
@@ -37,15 +37,16 @@ impl Weather {
         common(&self.idle, from, to)
     }
 
-    /// Returns the delay that faults may have added in this interval: two messages' worth, plus the
-    /// time in which messages got lost.
+    /// Returns the delay that faults may have added in this interval: twice the longest message
+    /// delay, plus the time during which messages were being lost.
     pub(super) fn delay(&self, from: Time, to: Time) -> Time {
         let late = self.late.iter().filter(|(begin, end, _)| *begin < to && *end > from);
         2 * late.map(|(.., late)| *late).max().unwrap_or_default() + common(&self.lossy, from, to)
     }
 }
 
-/// Returns each period's start, end and delay, and true if messages got lost.
+/// Returns each period's start, end and message delay, and a flag that is true if messages were
+/// lost.
 fn spans(history: &History) -> Vec<(Time, Time, Time, bool)> {
     let ends = history.weather.iter().skip(1).map(|next| next.at).chain([history.end]);
     history.weather.iter().zip(ends).map(|(now, end)| (now.at, end, now.late, now.lossy)).collect()

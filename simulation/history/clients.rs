@@ -1,4 +1,4 @@
-//! Clients' requests, answers and beliefs.
+//! Clients' requests, the answers that they got, and their beliefs that they own a lock.
 
 use std::{fmt, str::FromStr};
 
@@ -54,7 +54,8 @@ impl FromStr for Mode {
 pub enum Terms {
     /// The current access rules allow the write.
     Allowed,
-    /// The session is attached to this connection, and the write before this one was done.
+    /// The session is attached to this connection, and the session's previous write has taken
+    /// effect.
     Order {
         session: u64,
         connection: u64,
@@ -78,7 +79,7 @@ pub enum Action {
     },
     /// Writes a key under a precondition.
     PutOn { terms: Terms, key: String, value: String },
-    /// Writes a key whose name ends with the next number.
+    /// Writes a key with a sequential name: the prefix, followed by the cluster's next number.
     PutNext {
         /// The prefix of the key's name.
         prefix: String,
@@ -89,7 +90,7 @@ pub enum Action {
     /// Writes a key if it has the expected value, or is absent for `None`. Uses a transaction.
     Swap {
         key: String,
-        /// The value that must be there.
+        /// The value that the key must have.
         expected: Option<String>,
         /// The new value.
         value: String,
@@ -139,7 +140,8 @@ pub enum Action {
         token: u64,
         value: String,
     },
-    /// Sets the number of owners of a semaphore. With 0, its claims determine the number again.
+    /// Sets the number of owners of a semaphore. With 0, the number that its claims state applies
+    /// again.
     SetPermits { lock: String, permits: u32 },
     /// Makes a revision without a change.
     Advance {
@@ -148,7 +150,8 @@ pub enum Action {
     },
     /// Changes the access rules.
     ChangeRules {
-        /// True allows the workload's writes, false forbids them, and `None` keeps that as it is.
+        /// `Some(true)` allows the workload's writes, and `Some(false)` forbids them. `None` leaves
+        /// that permission unchanged.
         allows: Option<bool>,
     },
     /// Removes a claim, regardless of its owner.
@@ -197,25 +200,25 @@ pub struct Seen {
 /// The answer that a client received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To a write: the revision that it made. Also to [`Action::Compact`] (the revision asked for).
+    /// A write succeeded, and made this revision. For [`Action::Compact`], this is the revision
+    /// that the caller asked for.
     Wrote { revision: u64 },
-    /// To [`Action::Swap`] and [`Action::FencedPut`] whose comparison failed, and to an
-    /// [`Action::Delete`] of a missing key. Nothing changed. Holds the state's revision at that
-    /// time.
+    /// Nothing changed: the comparison of an [`Action::Swap`] or [`Action::FencedPut`] failed, or
+    /// an [`Action::Delete`] found no key. Holds the state's revision at that time.
     Unchanged { revision: u64 },
-    /// To [`Action::PutNext`]: the revision that it made.
+    /// The key that [`Action::PutNext`] created, and the revision of that write.
     Named { key: String, revision: u64 },
-    /// To [`Action::ChangeRules`]: the revision of the rules.
+    /// The revision of the rules after [`Action::ChangeRules`].
     Rules { revision: u64 },
-    /// To [`Action::Txn`].
+    /// The reply to [`Action::Txn`].
     Txn(TxnReply),
-    /// To a read: the keys found (at most one for a get), and the state's revision at the read.
+    /// The keys that a read found (at most one for a get), and the state's revision at the read.
     Read { found: Vec<Seen>, revision: u64 },
-    /// To [`Action::OpenSession`].
+    /// The id of the session that [`Action::OpenSession`] opened.
     Session { id: u64 },
-    /// To [`Action::Acquire`]: the fencing token.
+    /// The fencing token that [`Action::Acquire`] received.
     Token { token: u64 },
-    /// To [`Action::Describe`].
+    /// The lock's queue, as [`Action::Describe`] found it.
     Queue {
         /// Tokens of the owners, oldest first.
         owners: Vec<u64>,
@@ -224,7 +227,7 @@ pub enum Answer {
         /// The state's revision.
         revision: u64,
     },
-    /// To [`Action::Look`].
+    /// The result of [`Action::Look`].
     Shown {
         /// The result, as lines of text.
         lines: Vec<String>,
@@ -270,7 +273,7 @@ fn changes(reply: &TxnReply) -> bool {
     })
 }
 
-/// The kind of a refusal by the rules.
+/// The error kind of a request that the access rules deny.
 pub const FORBIDDEN: &str = "forbidden";
 
 /// A call's outcome, as far as its client knows.
@@ -285,14 +288,14 @@ pub enum Ended {
     Unknown,
 }
 
-/// A call and its end.
+/// A call with its outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
     /// The calling client.
     pub client: ClientId,
-    /// The time just before it was sent.
+    /// The time just before the request was sent.
     pub start: Time,
-    /// The time just after its answer arrived, or the client gave up.
+    /// The time just after the answer arrived, or the client gave up.
     pub end: Time,
     pub action: Action,
     pub ended: Ended,
@@ -314,7 +317,7 @@ pub struct Belief {
 pub struct Renewed {
     pub session: u64,
     pub ttl_ms: u64,
-    /// The time at which the client sent it.
+    /// The time at which the client sent the renewal.
     pub sent: Time,
     /// The time at which the client received the answer.
     pub acknowledged: Time,

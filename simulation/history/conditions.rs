@@ -1,5 +1,5 @@
-//! The condition of machines and links, for reports. Only bounds on time depend on it: no other
-//! promise has an exception for faults.
+//! The condition of machines and links, for reports. Among the checkers, only those with time
+//! bounds use it: the other guarantees hold under all these faults.
 
 use super::{ClientId, Server, Time};
 
@@ -32,7 +32,8 @@ pub struct Changed {
 }
 
 impl Condition {
-    /// Returns the ends of the affected link, or the machine twice, and true if that is broken now.
+    /// Returns the two ends of the affected link, and true if the link is broken now. For the
+    /// condition of a machine, both ends are that machine.
     #[must_use]
     pub fn subject(self) -> ([Machine; 2], bool) {
         match self {

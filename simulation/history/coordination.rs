@@ -1,20 +1,22 @@
-//! Sets of locks, locks with a maximum hold time, and the election that has only ranked candidates.
+//! The history of sets of locks, of locks with a maximum hold time, and of the election in which
+//! all candidates have priorities.
 
 use super::{ClientId, Time};
 
-/// Everything that concerns sets, hold limits and priorities in one world. Their single claims are
-/// also among the history's calls and beliefs.
+/// The records of sets, hold limits and priorities in one world. The history's calls and beliefs
+/// also include their individual claims.
 #[derive(Clone, Debug, Default)]
 pub struct Coordination {
-    /// In order of their starts.
+    /// The calls for sets, in order of their starts.
     pub sets: Vec<SetCall>,
-    /// In order of their grants.
+    /// The locks taken with `max_hold`, in order of their grants.
     pub holds: Vec<LimitedHold>,
-    /// In order of time.
+    /// The candidates' observations that they lead, in order of time.
     pub leading: Vec<Leading>,
     /// The priorities of the candidates that still campaigned at the end of the calm period.
     pub candidates: Vec<u16>,
-    /// The period after all faults in which only patient sets and ranked candidates work.
+    /// The start and end of the calm period after all faults. Only callers that never give up a
+    /// set, and candidates with priorities, work during it.
     pub calm: Option<(Time, Time)>,
 }
 
@@ -46,7 +48,7 @@ pub struct LimitedHold {
     pub interrupted: Option<Time>,
 }
 
-/// A moment at which a ranked candidate found that it led.
+/// A moment at which a candidate with a priority checked, and found that it was the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leading {
     pub at: Time,

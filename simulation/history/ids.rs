@@ -4,9 +4,9 @@
 pub type Time = u64;
 pub type Server = u64;
 
-/// Encodes a leadership as one increasing number: the Raft term and the elected node. openraft
-/// orders votes by both, so a term may elect a second, greater node. Raft's guarantees for a term
-/// apply to this number.
+/// Encodes a leadership as one increasing number, made of the Raft term and the elected node.
+/// openraft orders votes by both, so one term may elect a second leader with a higher id. What Raft
+/// guarantees for a term therefore holds for this number.
 #[must_use]
 pub fn term(raft: u64, elected: Server) -> u64 {
     raft << 8 | elected & 0xff

@@ -1,4 +1,4 @@
-//! Items of the history that their workers complete later.
+//! Items of the history that workers record first, and update later.
 
 use super::{History, Recorder, Time};
 
@@ -10,9 +10,10 @@ pub struct Recorded<T> {
 }
 
 impl Recorder {
-    /// Appends an item to a list. It stays as it is if its worker crashes.
+    /// Appends an item to one of the history's lists, and returns a handle for updates. If the
+    /// worker crashes, the item keeps its last state.
     pub fn push<T>(&self, list: fn(&mut History) -> &mut Vec<T>, item: T) -> Recorded<T> {
-        // A finished history gives the item no index.
+        // The index stays invalid if the history is already finished, so that updates do nothing.
         let mut index = usize::MAX;
         self.add(|history| {
             index = list(history).len();

@@ -10,14 +10,14 @@ pub enum Look {
     Locks {
         /// The prefix of their names.
         prefix: String,
-        /// Only names after this one.
+        /// Lists only the names after this one.
         after: String,
         /// Maximum number of results.
         limit: usize,
     },
     /// Lists sessions.
     Sessions {
-        /// Only those with greater ids.
+        /// Lists only the sessions with a greater id.
         after: u64,
         /// Maximum number of results.
         limit: usize,

@@ -40,11 +40,11 @@ pub use watches::{Observed, Told, Version, Wants, Watch};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     pub at: Time,
-    /// Its kind, such as `kill`.
+    /// The fault's kind, such as `kill`.
     pub kind: &'static str,
-    /// Its description.
+    /// The fault's description.
     pub what: String,
-    /// False if it changed nothing, such as a kill of a dead server.
+    /// False if the fault changed nothing, such as a kill of a server that was down.
     pub effective: bool,
 }
 
@@ -53,9 +53,9 @@ pub struct Fault {
 pub struct Liveness {
     /// The operation attempted.
     pub what: String,
-    /// The time from which it had to work, because a majority was repaired.
+    /// The time at which a majority was repaired, from which the operation had to work.
     pub from: Time,
-    /// The time of its success, if that was within the bound.
+    /// The time at which the operation succeeded, if that was within the bound.
     pub done: Option<Time>,
     /// The last error.
     pub last: String,
@@ -64,23 +64,23 @@ pub struct Liveness {
 /// The record of one world.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// In order of their ends.
+    /// The clients' calls, in order of their ends.
     pub calls: Vec<Call>,
-    /// In order of time.
+    /// The moments at which clients found that they owned a lock, in order of time.
     pub beliefs: Vec<Belief>,
-    /// In order of acknowledgement.
+    /// The acknowledged renewals of sessions, in order of acknowledgement.
     pub renewals: Vec<Renewed>,
-    /// In order of their creation.
+    /// The watches, in order of their creation.
     pub watches: Vec<Watch>,
-    /// In order of time.
+    /// The leaders that observers of elections saw, in order of time.
     pub observed: Vec<Observed>,
-    /// In order of their ends.
+    /// The callers' waits for grants and leaders, in order of their ends.
     pub waits: Vec<Wait>,
-    /// In order of time.
+    /// The unanswered attempts of numbered puts, in order of time.
     pub lost_answers: Vec<LostAnswer>,
-    /// In order of time.
+    /// The restores from backups, in order of time.
     pub restores: Vec<Restore>,
-    /// The times at which faults of clients' messages or connections began (true) and ended.
+    /// The times at which faults of clients' messages or connections began (true) or ended (false).
     pub client_trouble: Vec<(Time, bool)>,
     /// The observations of processes that use the patterns, in order of time.
     pub patterns: Vec<patterns::Noted>,
@@ -88,54 +88,56 @@ pub struct History {
     pub zookeeper: Vec<zookeeper::Connection>,
     pub redis: redis::Redis,
     pub coordination: coordination::Coordination,
-    /// The log as it was applied.
+    /// The effects of each applied log entry, by index.
     pub entries: BTreeMap<u64, Entry>,
-    /// In order of time.
+    /// Each replica's applied entries and installed snapshots, in order of time.
     pub applied: Vec<Applied>,
     /// Indexes of entries, each with a time by which some replica had certainly applied it. Used
     /// where no replica reports the entries that it applies.
     pub known: Vec<(u64, Time)>,
-    /// In order of time.
+    /// The servers' reports of their own state, in order of time.
     pub accounts: Vec<Account>,
-    /// In order of time.
+    /// The differences between replicas, in order of time.
     pub differences: Vec<Difference>,
-    /// In order of time.
+    /// The servers' unrequested exits, in order of time.
     pub failures: Vec<Failure>,
     /// The servers' readiness and alarms, in order of time.
     pub health: Vec<Health>,
-    /// A disk has lied, a member has applied an entry wrongly, or the cluster was restored. Only
-    /// the checkers `agreement` and `progress` apply then.
+    /// True if a disk was rolled back, a member has applied an entry wrongly, or the cluster was
+    /// restored. Only the checkers `agreement` and `progress` apply then.
     pub is_beyond_assumptions: bool,
     /// The servers' warnings.
     pub complaints: Vec<Complaint>,
-    /// In order of their starts.
+    /// The observed leaderships, in order of their starts.
     pub leaders: Vec<Led>,
-    /// In order of time.
+    /// The samples of the logs on disk, in order of time.
     pub logs: Vec<Log>,
-    /// In order of time.
+    /// The votes that servers sent, in order of time.
     pub votes: Vec<Voted>,
     /// Servers that lost their disks and come back with empty ones, in order of time.
     pub lost_disks: Vec<(Server, Time)>,
     /// The feature level that each server supports from each start on, in order of time.
     pub levels: Vec<Level>,
-    /// In order of their indexes. If it is empty, the checkers don't count quorums.
+    /// The sets of voters, in order of their log indexes. If the list is empty, the checkers don't
+    /// count quorums.
     pub voters: Vec<Voters>,
-    /// In order of time.
+    /// The injected faults, in order of time.
     pub faults: Vec<Fault>,
     /// The conditions of machines and links, in order of time. A server counts as down until it is
     /// recorded as up.
     pub conditions: Vec<Changed>,
-    /// The delays and losses between servers, in order of time. There are none before the first.
+    /// The changes of delay and loss between servers, in order of time. The network is healthy
+    /// until the first change.
     pub weather: Vec<Weather>,
     /// The operations that had to succeed at the end.
     pub liveness: Vec<Liveness>,
     /// The keyspace at the end, claims included, read linearizably.
     pub last: Vec<Seen>,
-    /// The revision of that read; 0 stands for the end of the log.
+    /// The revision of the final read; 0 stands for the end of the log.
     pub last_revision: u64,
-    /// Clocks' rates were all within the drift allowance.
+    /// True if no clock drifted by more than the allowance.
     pub clocks_within_allowance: bool,
-    /// The greatest difference that a clock's rate had from true time, in parts per million.
+    /// The greatest drift of any clock from true time, in parts per million.
     pub drift_ppm_max: u64,
     /// Parts of the public API that clients used, as [`Api`](crate::report::api::Api) numbers them.
     /// Empty if the run doesn't track them.

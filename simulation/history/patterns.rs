@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{ClientId, Time};
 
-/// The name of the pattern under test. Its records are under `fleet~`.
+/// The name of the pattern under test. Its keys begin with `fleet~`.
 pub const NAME: &str = "fleet";
 /// The prefix that views copy.
 pub const VIEWED: &str = "viewed/";
@@ -33,16 +33,17 @@ pub struct StepCall {
     pub key: String,
 }
 
-/// The kinds of observations. Those named `Final…` are made once the fleet had time to recover.
+/// The kinds of observations. A process records those named `Final…` after the fleet has had time
+/// to recover from the faults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
-    /// The work of a share runs.
+    /// The process is working on the share that this lock protects.
     Working { lock: String, token: u64 },
     /// The process owns these of `count` shares.
     FinalShares { count: u32, shares: Vec<u32> },
     /// A call took effect in a service.
     Effect(StepCall),
-    /// The starter of a run learned its outcome.
+    /// The process that started a run learned its outcome.
     Outcome { run: String, is_done: bool },
     /// An append was acknowledged. `version` and `data` are those of its last event.
     Appended { stream: String, version: u64, data: u64 },
@@ -54,11 +55,12 @@ pub enum Note {
     BreakerOpened,
     /// The state of a breaker, and the number of instances that get calls.
     FinalBreaker { is_closed: bool, instances: usize },
-    /// A call passed a limit for the whole fleet.
+    /// The fleet's rate limit let a call pass.
     Passed { per_second: u32 },
     /// The number of calls that have passed the limit in this process since the faults ended.
     FinalRate { passed: u64 },
-    /// A caller of `once` learned that its own work, or an earlier caller's, has succeeded.
+    /// A caller of `once` learned that the run has succeeded, by its own work (`is_own`) or by an
+    /// earlier caller's.
     OnceDone { run: String, is_own: bool },
     /// Reports whether the run that began after the faults has succeeded.
     FinalOnce { is_done: bool },

@@ -61,14 +61,15 @@ impl Recorder {
         (self.inner.clock)()
     }
 
-    /// Records the start of a call. If the result is dropped, the call's outcome is unknown.
+    /// Records the start of a call. If the returned handle is dropped, the call is recorded with an
+    /// unknown outcome.
     #[must_use]
     pub fn call(&self, client: ClientId, action: Action) -> OpenCall {
         self.call_since(client, self.now(), action)
     }
 
-    /// Records a call that is about to start, or that has been running since the given time. The
-    /// calls that a client makes by itself are known only afterwards.
+    /// Records a call that started at `since`. Use it for calls that the client library makes by
+    /// itself, of which the worker learns only afterwards.
     #[must_use]
     pub fn call_since(&self, client: ClientId, since: Time, action: Action) -> OpenCall {
         OpenCall { recorder: self.clone(), call: Some((client, since, action)) }
@@ -100,7 +101,7 @@ impl Recorder {
         let (start, prefix) = (self.now(), prefix.to_owned());
         let watch =
             Watch { client, start, prefix, from, snapshot, wants: Wants::All, told: Vec::new(), to_the_end: false };
-        // A finished history gives the watch no index.
+        // The index stays invalid if the history is already finished, so that updates do nothing.
         let mut place = usize::MAX;
         self.write(|book| {
             place = book.history.watches.len();
@@ -136,7 +137,7 @@ impl Recorder {
         self.zookeeper_note(index, |connection, at| connection.messages.push((at, message)));
     }
 
-    /// Lets `note` add to the connection with this index, and tells it the time.
+    /// Calls `note` with the connection that has this index, and with the current time.
     pub fn zookeeper_note(&self, index: usize, note: impl FnOnce(&mut zookeeper::Connection, Time)) {
         let at = self.now();
         self.write(|book| {
@@ -252,7 +253,7 @@ impl Recorder {
         true
     }
 
-    /// Records that an outside observer knows this entry to be applied by this time.
+    /// Records that this entry was applied by this time, as inferred from outside the servers.
     pub fn known(&self, index: u64, at: Time) {
         self.write(|book| book.history.known.push((index, at)));
     }
@@ -318,8 +319,7 @@ impl Recorder {
         read(&self.book().history)
     }
 
-    /// Returns the history, with everything that is still open recorded as such. The recorder
-    /// ignores later reports.
+    /// Finishes the history and returns it. The recorder ignores later reports.
     #[must_use]
     pub fn finish(&self) -> History {
         let end = self.now();
@@ -378,7 +378,7 @@ impl Default for Book {
     }
 }
 
-/// A call that is under way.
+/// A call in flight. If it is dropped, its outcome is recorded as unknown.
 #[derive(Debug)]
 pub struct OpenCall {
     recorder: Recorder,
@@ -502,8 +502,7 @@ mod tests {
         assert_eq!(leaders, [led(2, 1, 1, 8), led(3, 2, 8, 8), led(3, 2, 9, 9)]);
     }
 
-    /// Regression from a torture run, whose clients are threads: two watches that began at the same
-    /// time got the same index.
+    /// Clients of real processes run on several threads, so two watches can begin at the same time.
     #[test]
     fn simultaneous_watches_get_different_indexes() {
         const EACH: u64 = 200;

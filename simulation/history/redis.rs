@@ -6,21 +6,21 @@ use super::{ClientId, Server, Time};
 
 /// The prefix of the keys whose changes the history records, as a Redis client names them.
 pub const PREFIX: &str = "sim:";
-/// The channel of all messages. Each message is unique, and stands in square brackets.
+/// The channel of all messages. Each message is unique, and is enclosed in square brackets.
 pub const CHANNEL: &str = "news";
-/// The time by which the key of a lock that uses `TIME` outlasts its holder's deadline.
+/// For a lock that uses `TIME`, how much longer its key lives than its holder's deadline.
 pub const KEY_OUTLASTS_MS: u64 = 1_000;
 
 /// Everything that concerns Redis in one world.
 #[derive(Clone, Debug, Default)]
 pub struct Redis {
-    /// In order of their starts.
+    /// The clients' calls, in order of their starts.
     pub calls: Vec<Call>,
-    /// In order of the log.
+    /// The states of the keys, in order of the log.
     pub states: Vec<KeyState>,
-    /// In order of time.
+    /// The moments at which holders believed that they had a lock, in order of time.
     pub beliefs: Vec<Belief>,
-    /// In order of their starts.
+    /// The subscriptions, in order of their starts.
     pub subscriptions: Vec<Subscription>,
 }
 
@@ -43,7 +43,8 @@ pub enum Command {
     Token {
         holder: String,
     },
-    /// Adds to the key's remaining time, as redis-py's `extend` does. Returns the former time.
+    /// Adds to the key's remaining time, as redis-py's `extend` does. Returns the remaining time
+    /// from before.
     Extend {
         extra_ms: u64,
     },
@@ -56,18 +57,20 @@ pub enum Command {
     Release {
         holder: String,
     },
-    /// Takes or reenters a hash lock, as Redisson does. Returns nil, or the other holder's time.
+    /// Takes or reenters a hash lock, as Redisson does. Returns nil on success, or else the
+    /// remaining time of the other holder.
     Enter {
         holder: String,
         ttl_ms: u64,
     },
-    /// Leaves a hash lock once. The last time deletes it, publishes the holder, and returns 1.
+    /// Decrements the holder's count in a hash lock. The last decrement deletes the lock, publishes
+    /// the holder's name, and returns 1.
     Leave {
         holder: String,
         ttl_ms: u64,
     },
     /// Takes or renews a lock whose deadline is a score from `TIME`, as Symfony does. Returns the
-    /// time that it read, negated if another holder has the lock.
+    /// time that the script read, negated if another holder has the lock.
     TakeByTime {
         holder: String,
         ttl_ms: u64,
@@ -88,7 +91,7 @@ pub enum Command {
     },
 }
 
-/// A server's reply. That of a successful `EXEC` is the reply of its command.
+/// A server's reply. For a successful `EXEC`, this is the reply to the queued command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Nil,
@@ -105,7 +108,7 @@ pub enum Reply {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Replied(Reply),
-    /// An error that promises that the command had no effect.
+    /// An error that guarantees that the command had no effect.
     Refused(String),
     /// No reply came. The command may take effect at any time after its start.
     Unknown,
@@ -136,13 +139,14 @@ pub enum Value {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stored {
     pub value: Value,
-    /// Its expiry by the state's clock; `u64::MAX` if it has none.
+    /// The key's expiry time by the state's clock; `u64::MAX` if it has none.
     pub end_ms: u64,
-    /// Its creation revision.
+    /// The key's creation revision, which serves as its fencing token.
     pub token: u64,
 }
 
-/// A key's state from a log entry on. An entry that deletes and creates a key has two of them.
+/// A key's state from a log entry on. If an entry deletes a key and creates it again, two states
+/// are recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyState {
     pub index: u64,

@@ -11,16 +11,17 @@ use super::{Mode, Server, Time, Version};
 pub struct Entry {
     /// The changes, in order; claims are keys too.
     pub changes: Vec<Version>,
-    /// The written keys as the state stores them, if a replica reports the entry.
+    /// The written keys as the state stores them. Empty unless a replica reported the entry.
     pub versions: Vec<KeyVersion>,
-    /// Revisions that were made without a change, or that existed already.
+    /// Revisions that a reply named, but that may have no change of their own, such as the target
+    /// of a jump.
     pub advanced: Vec<u64>,
     /// Sessions that expired.
     pub expired: Vec<u64>,
     /// Sessions that were opened, with their TTLs in milliseconds.
     pub opened: Vec<(u64, u64)>,
-    /// Sessions whose opening this entry answered, for the first time or again, and that are alive
-    /// after it. A late request reopens a closed session.
+    /// Sessions that this entry opened, or whose retried opening it answered, and that are alive
+    /// afterwards. Each comes with its TTL. A late retry can reopen a closed session.
     pub alive: Vec<(u64, u64)>,
     /// Claims that became owners: name, session, token.
     pub granted: Vec<(String, u64, u64)>,
@@ -34,19 +35,23 @@ pub struct Entry {
     pub renewed: Vec<u64>,
     /// Sessions that were closed. Those that expired aren't among them.
     pub closed: Vec<u64>,
-    /// Semaphores whose permits were set, with the number; 0: their claims determine it again.
+    /// Semaphores whose permits were set, each with the new number. With 0, the number that the
+    /// claims state applies again.
     pub permits: Vec<(String, u32)>,
-    /// Revisions of the rules, each with the keyspace's revision when it was made.
+    /// The new revisions of the access rules, each with the keyspace's revision at that point.
     pub rules: Vec<(u64, u64)>,
-    /// Sessions that were handed over to a connection, with the keyspace's revision then.
+    /// Sessions that were attached to a connection: session, connection, and the keyspace's
+    /// revision at that point.
     pub attached: Vec<(u64, u64, u64)>,
-    /// The feature level that one of its requests needs, if that is above the cluster's.
+    /// The feature level that one of the entry's requests needs, if that is above the cluster's.
     pub needed: Option<u32>,
     /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
-    /// The state's clock after it, in milliseconds, if a replica reports the entry.
+    /// The state's clock after the entry, in milliseconds. `None` unless a replica reported the
+    /// entry.
     pub clock_ms: Option<u64>,
-    /// The leader's stamp on it, in milliseconds; 0 if it has none or no replica reports it.
+    /// The leader's timestamp on the entry, in milliseconds; 0 if it has none, or if no replica
+    /// reported it.
     pub stamp_ms: u64,
 }
 
@@ -60,8 +65,8 @@ pub struct Difference {
     pub server: Server,
     /// The server that reached it first.
     pub other: Server,
-    /// One line for each difference, in the service's terms. Empty if the hashes differ but nothing
-    /// that a snapshot would contain does.
+    /// One line for each difference, in terms of keys, sessions and locks. Empty if the hashes
+    /// differ, although the states would give equal snapshots.
     pub what: Vec<String>,
 }
 
@@ -71,7 +76,7 @@ pub struct Complaint {
     pub server: Server,
     pub first: Time,
     pub last: Time,
-    /// The number of occurrences, which may differ in the numbers that they contain.
+    /// The number of occurrences. Warnings that differ only in their numbers count as the same.
     pub times: u64,
     /// The text of the first occurrence, and the component that logged it.
     pub what: String,
@@ -82,7 +87,7 @@ pub struct Complaint {
 pub struct Failure {
     pub at: Time,
     pub server: Server,
-    /// The error that it reported.
+    /// The error that the server reported.
     pub why: String,
     /// The exit is allowed, because the server's disk had failed, was full or was corrupt.
     pub excused: bool,
@@ -92,13 +97,13 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub server: Server,
-    /// The number of the server's start, from 1.
+    /// Counts the server's starts, from 1.
     pub life: u32,
     pub at: Time,
     pub index: u64,
-    /// The state's running hash after it.
+    /// The state's running hash at this index.
     pub hash: u64,
-    /// The state's revision after it.
+    /// The state's revision at this index.
     pub revision: u64,
     /// True if the replica installed a snapshot.
     pub installed: bool,
@@ -110,15 +115,15 @@ pub struct Account {
     /// The time at which the report arrived.
     pub at: Time,
     pub server: Server,
-    /// Index of the entry that it had applied last.
+    /// The index of the last entry that the server had applied.
     pub index: u64,
-    /// The state's running hash after it.
+    /// The state's running hash at that index.
     pub hash: u64,
-    /// The state's revision after it.
+    /// The state's revision at that index.
     pub revision: u64,
 }
 
-/// The newest feature level that a server supports from a start on.
+/// The newest feature level that a server supports, recorded each time that it starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Level {
     pub at: Time,
@@ -141,7 +146,7 @@ pub struct Led {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
     pub at: Time,
-    /// The longest delay that links, message faults and syncs add together.
+    /// The longest total delay from slow links, message faults, syncs and slow applies.
     pub late: Time,
     /// True if some messages or answers get lost.
     pub lossy: bool,
@@ -164,11 +169,11 @@ pub struct Log {
     pub entries: BTreeMap<u64, (u64, u64)>,
     /// The highest index that the server knows to be committed.
     pub committed: u64,
-    /// The leadership that it voted for last, or 0.
+    /// The leadership (term and candidate) that the server voted for last, or 0.
     pub vote: u64,
 }
 
-/// A vote for a leadership that a server was about to send.
+/// A vote, recorded just before the server sends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voted {
     pub server: Server,

@@ -10,7 +10,7 @@ pub enum Awaited {
     Leader { election: String, observer: u64 },
 }
 
-/// The time for which a caller waited.
+/// A period in which a caller waited for a notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
     /// The caller's machine.
@@ -24,7 +24,8 @@ pub struct Wait {
     pub awaited: Awaited,
 }
 
-/// An attempt of a numbered put that ended without an answer.
+/// An attempt of a numbered put (one with a session and a sequence number) that ended without an
+/// answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostAnswer {
     /// The time at which the client gave the attempt up.

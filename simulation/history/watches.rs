@@ -9,7 +9,7 @@ use super::{ClientId, Seen, Time};
 pub struct Version {
     pub revision: u64,
     pub key: String,
-    /// `None`: the key was deleted.
+    /// The new value, or `None` if the key was deleted.
     pub value: Option<String>,
 }
 
@@ -57,16 +57,16 @@ impl Wants {
     }
 }
 
-/// A watch, from its creation to its end. The client's reconnections don't show.
+/// A watch, from its creation to its end. The client's reconnections aren't recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
     pub client: ClientId,
     pub start: Time,
-    /// The prefix of its keys.
+    /// The prefix of the watched keys.
     pub prefix: String,
     /// The first revision asked for; 0: from the next change on.
     pub from: u64,
-    /// True if it asked for a snapshot first.
+    /// True if the watch asked for a snapshot first.
     pub snapshot: bool,
     pub wants: Wants,
     /// The messages received, in order, each with its time.

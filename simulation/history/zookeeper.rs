@@ -14,13 +14,13 @@ pub struct Connection {
     pub timeout_ms: u64,
     /// The time at which the client sent its handshake.
     pub greeted: Time,
-    /// The newest zxid that the client had seen before, also in an earlier session.
+    /// The newest zxid that the client had seen before this connection, even in an earlier session.
     pub last_zxid: u64,
-    /// In the order in which the client sent and read them.
+    /// The messages with their times, in the order in which the client sent or read them.
     pub messages: Vec<(Time, Message)>,
     /// The time at which the client sent each ping.
     pub pings: Vec<Time>,
-    /// The time at which it read each ping's answer.
+    /// The time at which the client read the answer to each ping.
     pub pongs: Vec<Time>,
 }
 
@@ -37,7 +37,7 @@ pub enum Message {
     Owns { path: String, czxid: u64, zxid: u64 },
 }
 
-/// A request. Each text is a path.
+/// A request. All its strings are paths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// One change, or a multi of several.
@@ -57,11 +57,11 @@ pub enum Request {
 /// A change to one node. No two changes have the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Creates a node. A queued one is ephemeral and sequential.
+    /// Creates a node. With `is_queued`, the node is ephemeral and sequential.
     Create { path: String, data: String, is_queued: bool },
-    /// Sets the data of any version.
+    /// Sets a node's data, regardless of its version.
     Set { path: String, data: String },
-    /// Deletes any version.
+    /// Deletes a node, regardless of its version.
     Delete { path: String },
 }
 
@@ -113,7 +113,7 @@ pub enum Answer {
 pub struct Stat {
     /// The revision that created the node.
     pub czxid: u64,
-    /// The revision that last wrote its data.
+    /// The revision that last wrote the node's data.
     pub mzxid: u64,
     /// The revision that last created or deleted a child, or else `czxid`.
     pub pzxid: u64,
@@ -121,17 +121,17 @@ pub struct Stat {
     pub ctime: u64,
     /// The leader's wall clock at `mzxid`, in milliseconds.
     pub mtime: u64,
-    /// The number of times that its data was set.
+    /// The number of times that the node's data was set.
     pub version: u64,
     /// The number of times that a child was created or deleted.
     pub cversion: u64,
-    /// The number of times that its ACL was set.
+    /// The number of times that the node's ACL was set.
     pub aversion: u64,
     /// The session of an ephemeral node, otherwise 0.
     pub owner: u64,
-    /// The length of its data, in bytes.
+    /// The length of the node's data, in bytes.
     pub data_length: u64,
-    /// The number of its children.
+    /// The number of the node's children.
     pub children: u64,
 }
 
@@ -148,7 +148,8 @@ impl Request {
         if let Self::Write(changes) = self { changes } else { &[] }
     }
 
-    /// The watch that a read or `addWatch` has set if it got this answer.
+    /// Returns the watch that this request has set, given its answer. Only reads and `addWatch` set
+    /// one.
     #[must_use]
     pub fn watch(&self, answer: &Answer) -> Option<(WatchKind, &str)> {
         match (self, answer) {
@@ -170,7 +171,7 @@ impl Change {
         path
     }
 
-    /// The data that it writes.
+    /// Returns the data that the change writes, if any.
     #[must_use]
     pub fn data(&self) -> Option<&str> {
         match self {

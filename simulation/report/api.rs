@@ -1,5 +1,5 @@
-//! Tracks which calls, request fields and enum values of the public API the workload uses. Checkers
-//! can't find faults in the unused ones.
+//! Tracks which calls, request fields and enum values of the public API the workload uses. The
+//! checkers can't find bugs in the unused parts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,7 +9,7 @@ use std::{
 use prost::Message;
 use prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorSet, field_descriptor_proto::Type};
 
-/// The package that clients speak.
+/// The protobuf package of the public API.
 const PACKAGE: &str = "ringfence.v1";
 
 pub type Part = u16;
@@ -34,7 +34,7 @@ struct Call {
 #[derive(Debug)]
 struct Field {
     part: Part,
-    /// The message or the enum that it holds, by its full name.
+    /// The full name of the field's message or enum type, if it has one.
     holds: Option<String>,
 }
 
@@ -48,7 +48,8 @@ impl Api {
     }
 
     fn of(descriptors: &[u8]) -> Self {
-        // The build generates the descriptors, and a test checks that they parse.
+        // Decoding can't fail: the build generates the descriptors, and a test checks that they
+        // parse.
         let files = FileDescriptorSet::decode(descriptors).unwrap_or_default().file;
         let files: Vec<_> = files.iter().filter(|file| file.package() == PACKAGE).collect();
         let full = |name: &str| format!(".{PACKAGE}.{name}");
@@ -98,7 +99,7 @@ impl Api {
 
     fn reach_enum(&mut self, name: &str, one: &EnumDescriptorProto) {
         if !self.enums.contains_key(name) {
-            // The first value is the default, which is never sent.
+            // Skip the value 0. It is the default, which protobuf never sends.
             let values = one.value.iter().filter(|value| value.number() != 0);
             let values = values.map(|value| {
                 let part = self.part(format!("{}.{}", one.name(), value.name()));
@@ -119,7 +120,7 @@ impl Api {
         wanted.difference(used).filter_map(|part| self.parts.get(usize::from(*part))).map(String::as_str).collect()
     }
 
-    /// All parts that a message or an enum can hold.
+    /// Collects all parts of a message or an enum, including those of nested types.
     fn gather<'a>(&'a self, name: &'a str, seen: &mut BTreeSet<&'a str>, parts: &mut BTreeSet<Part>) {
         if seen.insert(name) {
             parts.extend(self.enums.get(name).into_iter().flat_map(BTreeMap::values));
@@ -141,7 +142,7 @@ impl Api {
         used
     }
 
-    /// Reads a message's fields, as far as it can be read.
+    /// Adds the fields that are set in an encoded message to `used`. Stops at the first error.
     fn read(&self, name: &str, mut bytes: &[u8], used: &mut BTreeSet<Part>) -> Option<()> {
         let fields = self.requests.get(name)?;
         while !bytes.is_empty() {

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, btree_map::Entry as Place};
 use super::words;
 use crate::history::{Applied, Condition, Entry, History, Machine, Server, Time};
 
-/// The place of an event.
+/// Where an event happened. Each lane is a column or row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// In the world: faults, and links.
+    /// A fault, or a change of a link.
     World,
-    /// On a server.
+    /// An event on this server.
     Server(Server),
-    /// At the clients.
+    /// An event on any client.
     Clients,
 }
 
@@ -23,7 +23,8 @@ pub struct Event {
     pub text: String,
 }
 
-/// Returns all events in order of time. Entries that a server applied in a row are one event.
+/// Returns all events in order of time. Entries that a server applied in quick succession are
+/// merged into one event.
 #[must_use]
 pub fn events(history: &History) -> Vec<Event> {
     let mut all = Events::default();
@@ -56,7 +57,7 @@ pub fn events(history: &History) -> Vec<Event> {
     all.0
 }
 
-/// All servers that a history knows, in order.
+/// Returns all servers that appear in a history, in order of their ids.
 #[must_use]
 pub fn servers(history: &History) -> Vec<Server> {
     let mut all: Vec<Server> = history.applied.iter().map(|by| by.server).collect();
@@ -138,7 +139,8 @@ impl Events {
 
     fn applied(&mut self, history: &History) {
         let mut told = BTreeMap::new();
-        // Each server's current run of entries: its event's position, and its first and last index.
+        // For each server, the event into which its latest entries were merged: the event's
+        // position, and the first and last index.
         let mut runs: BTreeMap<Server, (usize, u64, u64)> = BTreeMap::new();
         for by in &history.applied {
             let news = match (told.entry(by.index), history.entries.get(&by.index)) {
@@ -170,7 +172,7 @@ impl Events {
         }
     }
 
-    /// Returns true if the entry follows the event within 50 ms.
+    /// Returns true if the entry was applied within 50 ms of the event at this position.
     fn near(&self, place: usize, by: &Applied) -> bool {
         self.0.get(place).is_some_and(|event| by.at.saturating_sub(event.at) < super::SECOND / 20)
     }
@@ -184,7 +186,8 @@ impl Events {
         }
     }
 
-    /// The first and the last moment of each belief.
+    /// Adds an event for the first and the last time at which each client believed that it owned a
+    /// lock.
     fn beliefs(&mut self, history: &History) {
         let mut spans: BTreeMap<(u32, &str, u64), (Time, Time)> = BTreeMap::new();
         for belief in &history.beliefs {

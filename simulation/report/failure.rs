@@ -14,11 +14,12 @@ use crate::{
 
 /// The number of events shown before the violation.
 const EVENTS_BEFORE: usize = 16;
-/// The number of events shown after it. A late answer often explains the failure.
+/// The number of events shown after the violation. A late answer often explains the failure.
 const EVENTS_AFTER: usize = 4;
-/// Maximum characters of an event.
+/// Maximum length of an event's text, in characters.
 const WIDTH: usize = 110;
-/// Session ids are random, and have at least this many digits. Revisions and tokens count from 1.
+/// A number with at least this many digits is taken for a session id. Those are random, whereas
+/// revisions and tokens count from 1.
 const SESSION_DIGITS_MIN: usize = 12;
 /// The checkers that report unavailability.
 const AVAILABILITY: [&str; 3] = ["progress", "no end", "no end in real time"];
@@ -69,7 +70,7 @@ pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> Strin
     text
 }
 
-/// Describes a server's condition at a time, and its cause.
+/// Describes a server's condition at a time, with the reason if it has exited.
 fn server_status(history: &History, server: Server, at: Time) -> String {
     let me = Machine::Server(server);
     let mut condition = "not started yet".to_owned();
@@ -144,7 +145,7 @@ fn around(history: &History, first: &Broken) -> String {
             Lane::Server(id) => format!("server {id}"),
             Lane::Clients => "clients".to_owned(),
         };
-        // The fault that has ended implies which links.
+        // Don't list the repaired links: they follow from the fault that has ended.
         let what = if event.text.starts_with("mended ") { "links mended" } else { &event.text };
         text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what)));
     }
@@ -172,7 +173,8 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     };
     let names_one = || words(&event.text).any(about);
     match event.lane {
-        // A fault implies its cut links, and nearly every world has drifting clocks.
+        // Skip cut links, which follow from their fault, and clock drift, which nearly every world
+        // has.
         Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_broken_promise_leads_and_others_follow() {
+    fn the_first_violation_is_shown_first_and_others_follow() {
         let mut verdict = sample::verdict();
         for at in [1, 2, 3] {
             verdict.broken.push(Broken { checker: "tokens", at, what: format!("goes back, {at}") });
@@ -263,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_leads_although_a_checker_names_an_earlier_moment() {
+    fn a_panic_is_shown_first_although_a_checker_names_an_earlier_time() {
         let mut verdict = sample::verdict();
         verdict.broken.push(Broken { checker: crate::checkers::NO_PANIC, at: 6_000_000_000, what: "oops".into() });
         let text = failure_text(&sample::history(), 1, &verdict, "");

@@ -13,16 +13,17 @@ use crate::{
     history::{Action, Ended, Entry, History, Told},
 };
 
-/// A set of at least this many seeds must hit every mark. A smaller one may miss some by chance.
+/// A set of at least this many seeds must hit every mark, that is, reach every rare situation that
+/// the code counts. A smaller set may miss some by chance.
 pub const SEEDS_FOR_ALL_MARKS: u64 = 200;
 
 /// The outcomes of one kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endings {
     pub ok: u64,
-    /// Certainly without effect.
+    /// Operations that certainly had no effect.
     pub refused: u64,
-    /// Without a conclusive answer.
+    /// Operations without a conclusive answer.
     pub unknown: u64,
 }
 
@@ -44,7 +45,7 @@ pub struct Figures {
     pub refusals: BTreeMap<String, u64>,
     /// Faults that had an effect, by kind.
     pub faults: BTreeMap<String, u64>,
-    /// Faults that had none, such as a kill of a server that was down.
+    /// The number of faults without an effect, such as a kill of a server that was down.
     pub faults_without_effect: u64,
     /// The number of leaderships: pairs of a term and its leader.
     pub elections: u64,
@@ -54,18 +55,18 @@ pub struct Figures {
     pub membership_changes: u64,
     pub sessions_opened: u64,
     pub sessions_expired: u64,
-    /// Locks granted, elections won.
+    /// The number of granted locks and won elections.
     pub locks_granted: u64,
     /// Grants of locks that had another owner before.
     pub locks_handed_over: u64,
     pub watches: u64,
     /// Changes that watchers received.
     pub watch_events: u64,
-    /// Entries that were applied, each once.
+    /// The number of applied log entries. An entry counts once, however many replicas applied it.
     pub log_entries: u64,
-    /// Starts of servers after which they applied an entry.
+    /// The number of server starts, counting only those after which the server applied an entry.
     pub lives: u64,
-    /// The count of each mark.
+    /// The number of times that each mark (a rare situation) was hit.
     pub marks: BTreeMap<String, u64>,
     /// Parts of the public API that clients used, as [`Api`](super::api::Api) numbers them.
     #[serde(skip)]
@@ -189,11 +190,11 @@ fn sum(all: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
 /// A violation in the form that reports use.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Broken {
-    /// The checker that found it.
+    /// The checker that found the violation.
     pub checker: String,
-    /// The first moment at which it shows, in simulated seconds.
+    /// The first moment at which the violation shows, in simulated seconds.
     pub at_seconds: f64,
-    /// Its description.
+    /// The violation's description.
     pub what: String,
 }
 
@@ -201,13 +202,13 @@ pub struct Broken {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Run {
     pub seed: u64,
-    /// Hash of its trace, in hexadecimal.
+    /// The hash of the run's trace, in hexadecimal.
     pub trace: String,
     /// True if no checker found a violation.
     pub passed: bool,
     /// The violations, earliest first.
     pub broken: Vec<Broken>,
-    /// Checkers that gave up on a part, with the reason.
+    /// The checkers that left a part of the history undecided, each with the reason.
     pub unknown: Vec<(String, String)>,
     /// The run's duration in real time.
     pub real_seconds: f64,
@@ -249,9 +250,9 @@ pub struct Brief {
     pub real_seconds: f64,
     pub simulated_seconds: f64,
     pub operations: u64,
-    /// Its faults that had an effect.
+    /// The number of faults that had an effect.
     pub faults: u64,
-    /// Its first violation.
+    /// The seed's first violation, if any.
     pub broken: Option<Broken>,
 }
 
@@ -266,7 +267,7 @@ pub struct Totals {
     /// The number of seeds in which each checker left a part undecided.
     pub unknown: BTreeMap<String, u64>,
     pub figures: Figures,
-    /// Each seed in brief, in the order in which they were added.
+    /// A summary of each seed, in the order in which they were added.
     pub runs: Vec<Brief>,
 }
 

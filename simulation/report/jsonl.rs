@@ -1,4 +1,4 @@
-//! The report for programs: one JSON object a line for each seed, and the totals in the last one.
+//! The machine-readable report: one line of JSON for each seed, and a last line with the totals.
 
 use super::{
     api::Api,
@@ -17,7 +17,7 @@ pub fn line(run: &Run) -> serde_json::Result<String> {
 /// field lists the parts of the [`Api`] that no client used, if the run tracks them.
 ///
 /// # Errors
-/// As [`line()`].
+/// None in practice, as with [`line()`].
 pub fn last(totals: &Totals) -> serde_json::Result<String> {
     let used = &totals.figures.used;
     let unused = if used.is_empty() { Vec::new() } else { Api::get().unused(used) };
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_says_what_failed_in_fields() {
+    fn a_line_describes_a_failure_in_separate_fields() {
         let value: Value =
             serde_json::from_str(&line(&Run::failed(7, "a panic", Duration::from_secs(2))).unwrap()).unwrap();
         assert_eq!(value["seed"], 7);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_line_is_no_seeds_line() {
+    fn the_totals_do_not_parse_as_a_seed() {
         assert!(read(&last(&Totals::default()).unwrap()).is_err());
     }
 }

@@ -29,7 +29,7 @@ pub use figures::{Broken, Endings, Figures, Run, Totals};
 
 use crate::history::Time;
 
-/// Nanoseconds of a second.
+/// One second, in nanoseconds.
 pub(crate) const SECOND: Time = 1_000_000_000;
 
 /// Converts simulated time to seconds.

@@ -1,5 +1,5 @@
-//! A small history written by hand, for tests: server 1 leads, is cut off and killed; 2 takes over,
-//! and the lock `l` moves.
+//! A small handwritten history for tests. Server 1 leads, is cut off and is killed. Server 2 takes
+//! over, and the lock `l` gets a new owner.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -112,7 +112,7 @@ pub fn figures() -> Figures {
     Figures::of(&history(), &BTreeMap::from([("a leader fell", 3)]))
 }
 
-/// The history as a seed that failed.
+/// Returns the sample history as the result of a failed seed.
 pub fn run() -> Run {
     Run::of(42, 0xabc, &verdict(), Duration::from_millis(1500), figures())
 }

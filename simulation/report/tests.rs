@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::{figures::*, sample, text::duration};
 
 #[test]
-fn a_world_is_counted() {
+fn the_figures_of_a_world_match_its_history() {
     let figures = sample::figures();
     assert_eq!(figures.simulated_seconds, 8.0);
     assert_eq!(figures.operations["open session"], Endings { ok: 2, refused: 0, unknown: 0 });
@@ -62,7 +62,7 @@ fn missed_marks_fail_only_a_large_set() {
 }
 
 #[test]
-fn a_run_that_came_to_no_end_has_failed() {
+fn a_run_that_never_finished_has_failed() {
     let mut totals = Totals::default();
     totals.add(&Run::failed(9, "a panic", Duration::from_secs(1)));
     assert_eq!((totals.seeds, totals.failed), (1, 1));
@@ -101,7 +101,7 @@ fn long_durations_use_larger_units() {
     assert_eq!([duration(1.25), duration(600.0), duration(9000.0)], ["1.2 s", "10.0 min", "2.5 h"]);
 }
 
-/// The manual's tables are complete.
+/// Checks that the tables in `docs/simulation.md` are complete.
 #[test]
 fn the_manual_has_every_profile_fault_and_bug() {
     use crate::schedule::{Fault, Profile};

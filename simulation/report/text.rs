@@ -1,4 +1,4 @@
-//! The report at the end, for people.
+//! The human-readable report at the end of a run.
 
 use std::{collections::BTreeMap, fmt::Display, io::Write};
 
@@ -147,8 +147,8 @@ pub fn section(title: &str, rows: &[Vec<String>]) -> String {
         let mut cells = row.iter();
         let name = cells.next().map_or("", String::as_str);
         let rest: Vec<&str> = cells.map(String::as_str).collect();
-        // A right-aligned column ends with a tab; the first one is of equal width already. Writing
-        // to memory can't fail.
+        // Each right-aligned column must end with a tab. The first column is padded here, so that
+        // it stays left-aligned. Writing to memory can't fail.
         let _ = writeln!(table, "  {name:width$}\t{}\t", rest.join("\t"));
     }
     let text = table.into_inner().ok().and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();

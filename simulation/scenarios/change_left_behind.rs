@@ -1,4 +1,4 @@
-//! A learner is promoted, and the leader's power is cut at some moment of that.
+//! A learner is promoted, and the leader loses power at various moments during the promotion.
 //!
 //! Between its two steps a change needs majorities of the old and of the new voters. The next
 //! leader must finish the change. Otherwise the cluster would silently tolerate fewer failures than
@@ -12,7 +12,7 @@ use tracing::info;
 use super::steps::{ABOVE, agreed, said, same_state};
 use crate::world::{Kept, Plan, World, client, until};
 
-/// The delays from the request to the power cut.
+/// The delays between the request for the promotion and the power cut.
 const CUTS_MS: [u64; 10] = [0, 1, 2, 3, 4, 5, 6, 8, 12, 30];
 
 pub(super) fn plan() -> Plan {
@@ -33,7 +33,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     }
 }
 
-/// Returns true if the change was half done when its leader died.
+/// Runs one round. Returns true if the change was half done when the leader died.
 async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;

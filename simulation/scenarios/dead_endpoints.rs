@@ -1,7 +1,7 @@
 //! A waiter's member stops applying entries, and most endpoints of its client are dead.
 //!
-//! The others grant the lock. The client must find one of them in time, however many endpoints
-//! never answer: clients keep the addresses of servers that were replaced long ago.
+//! The other members grant the lock. The client must find one of them in time, however many
+//! endpoints never answer: clients keep the addresses of servers that were replaced long ago.
 
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use crate::world::{Machine, World, client, until};
 const HOLDER: u32 = 1;
 const WAITER: u32 = 2;
 const DEAD: usize = 8;
-/// The bound of the checker `told_in_time`.
+/// The time within which the waiter must learn of its grant, as in the checker `told_in_time`.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Neither session ends during the scenario.
+/// Long enough that no session expires during the scenario.
 const TTL: Duration = Duration::from_secs(120);
 
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -24,7 +24,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let others: Vec<u64> = all.iter().copied().filter(|id| *id != leader).collect();
     let dead: Vec<u64> = (0..DEAD).map(|_| world.new_server()).collect();
-    // Connections hang only if a port was open when its machine lost power.
+    // Let the new servers open their ports. In the simulation, a connection to a dead machine hangs
+    // only if the port was open.
     sleep(Duration::from_secs(1)).await;
     for id in &dead {
         world.retire(*id);
@@ -45,7 +46,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     world.on_client(ABOVE, has_waiter(all.clone())).await?;
     sleep(Duration::from_secs(1)).await;
 
-    // Only a wait on a follower is reported.
+    // Find the waiter's member. Only followers report `WaitBegun`, so without that event it is the
+    // leader.
     let mut happened = std::iter::from_fn(|| happens.try_recv().ok());
     let member = happened.find(|(.., what)| *what == Happening::WaitBegun).map_or(leader, |(_, id, _)| id);
     if member == leader {
@@ -53,7 +55,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };
         world.on_client(ABOVE, transfer).await?;
     }
-    // A member that is cut off would end the wait itself, and one that hangs would miss a ping.
+    // Only delay the member's applies. If it were cut off, it would end the wait itself. If it
+    // hung, the client would notice a missed ping.
     world.apply_time(member, 2 * GRANT_TIMEOUT);
     let (rest, token) = (Vec::from_iter(all.iter().copied().filter(|id| *id != member)), held.token());
     let release = async move { client(&rest, DEADLINE)?.locks().force_release("lock", token).await.map_err(said) };

@@ -21,7 +21,7 @@ pub(super) fn plan() -> Plan {
 const OUTSIDE: u32 = 1;
 /// Machine of the client that is cut off together with the old leader.
 const INSIDE: u32 = 2;
-/// Machine from which the scenario looks at all servers; its links are never cut.
+/// The machine from which the scenario observes all servers. Its links are never cut.
 const ABOVE: u32 = 3;
 
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -67,7 +67,8 @@ async fn before(servers: Vec<u64>) -> Result<Outside, String> {
     Ok(Outside { client, guard })
 }
 
-/// Calls only the old leader. Returns true if the write was certainly refused.
+/// Checks that the cut-off leader acknowledges no write or linearizable read. Returns true if the
+/// write was certainly refused.
 async fn nothing_is_acknowledged(old: u64) -> Result<bool, String> {
     let client = client(&[old], DEADLINE)?;
     let written = client.kv().put("inside", "x").await;
@@ -127,7 +128,7 @@ async fn after(outside: Outside, refused: bool) -> Result<(), String> {
     next.release().await.map_err(said)
 }
 
-/// Checks that the first transfer makes the old leader lead again.
+/// Transfers leadership to `heir`, and checks that the first attempt succeeds.
 async fn hand_over(servers: Vec<u64>, heir: u64) -> Result<(), String> {
     until("the next leader to catch up", || same_index(servers.clone())).await?;
     let cluster = client(&servers, DEADLINE)?.cluster();

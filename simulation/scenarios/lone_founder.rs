@@ -1,7 +1,8 @@
 //! One server founds a cluster, which grows to three. Then the founder loses its disk.
 //!
-//! Its configuration still names only itself, so it must warn of that beforehand. The leader calls
-//! it as soon as it starts, so it must not found a second cluster, and is readmitted instead.
+//! Its configuration still names only itself, and it must raise an alarm about that beforehand.
+//! After the loss, the leader contacts it as soon as it starts. It must then wait to be readmitted,
+//! and must not found a second cluster.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
 
     world.lose_disk(FOUNDER);
     let leader = world.on_client(ABOVE, agreed(joined, FOUNDER)).await?;
-    // The readmission must take longer than the founder listens.
+    // Slow the readmission down, so that it outlasts the time for which the founder listens for a
+    // leader before it would found a cluster.
     world.apply_time(leader, Duration::from_secs(1));
     world.boot(FOUNDER);
     until_true("the founder to take part", || world.takes_part(FOUNDER)).await?;

@@ -33,7 +33,7 @@ const LONGEST: Duration = Duration::from_secs(1800);
 type ScriptFuture = Pin<Box<dyn Future<Output = Result<(), String>>>>;
 
 pub struct Scenario {
-    /// Its name, as `--scenario` takes it.
+    /// The scenario's name, as `--scenario` takes it.
     pub name: &'static str,
     /// A one-line description.
     pub about: &'static str,

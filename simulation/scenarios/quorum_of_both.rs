@@ -1,9 +1,9 @@
 //! During the removal of a voter, the leader is cut off with one other server. Together they are
 //! two of four old voters, and two of three new ones.
 //!
-//! An alpha release of openraft committed without a quorum during a change of members (its issue
-//! 1802). The two servers are a majority only of the new voters. So they must commit nothing,
-//! unless the change was complete before the cut. Both sides must never commit.
+//! The scenario guards against openraft's issue 1802, a commit without a quorum during a change of
+//! members. The two servers are a majority only of the new voters. So they must commit nothing,
+//! unless the change was complete before the cut. In no case may both sides commit.
 
 use std::time::Duration;
 
@@ -16,11 +16,11 @@ use crate::world::{Machine, Plan, World, client};
 
 /// Machine of the client that is cut off together with the leader.
 const INSIDE: u32 = 1;
-/// Machine of the client that stays with the other two.
+/// The machine of the client that stays with the two other servers.
 const OUTSIDE: u32 = 2;
 /// The time for which clients try to write during the partition.
 const APART: Duration = Duration::from_secs(4);
-/// The delays from the request to the partition.
+/// The delays between the request for the removal and the partition.
 const CUTS_MS: [u64; 8] = [0, 1, 2, 4, 8, 16, 32, 64];
 
 pub(super) fn plan() -> Plan {
@@ -123,7 +123,7 @@ async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> 
     same_state(world.servers()).await
 }
 
-/// Repeats an operation until the members are as wanted.
+/// Retries an operation until the cluster has the wanted members.
 async fn retried<F: Future<Output = Result<(), ringfence_client::Error>>>(
     what: &str,
     client: &Client,

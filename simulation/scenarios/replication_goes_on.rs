@@ -1,7 +1,7 @@
 //! Each follower in turn is cut off in one or both directions, and must catch up soon afterwards.
 //!
-//! In alpha releases of openraft, replication to a follower could stay stuck after a partition (its
-//! issue 1828), because an unanswered request blocked the next one. The cuts have many lengths, and
+//! The scenario guards against openraft's issue 1828: replication to a follower stays stuck after a
+//! partition, because an unanswered request blocks the next one. The cuts have many lengths, and
 //! strike during appends and snapshots, to leave such requests behind.
 
 use std::{
@@ -20,7 +20,7 @@ const WRITER: u32 = 1;
 /// The lengths of the cuts.
 const CUTS_MS: [u64; 7] = [20, 150, 400, 1_100, 2_500, 6_000, 20_000];
 
-/// Snapshots are made often, so that some cuts need one to catch up.
+/// Takes snapshots often, so that a follower needs one to catch up after the longer cuts.
 pub(super) fn plan() -> Plan {
     Plan { clients: 3, snapshot_entries: 150, keep_entries: 20, ..Plan::default() }
 }

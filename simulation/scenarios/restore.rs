@@ -1,5 +1,5 @@
-//! A majority loses its disks, and a cluster restored from a backup takes their addresses. The last
-//! old member and two holders live on.
+//! A majority loses its disks, and a cluster restored from a backup takes their addresses. One old
+//! member and two lock holders keep running.
 //!
 //! The old cluster commits nothing more. The lock from before the backup stays taken. The holder of
 //! a later lock learns that it has lost it, and that lock's next token is higher.
@@ -27,7 +27,7 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let late = world.on_client(LATE_HOLDER, hold(all.clone(), "late", SHORT_TTL)).await?;
     let old_token = late.token();
 
-    // The seeds take each server in turn as the survivor, and so the leader too.
+    // The seed picks the survivor, so that some seeds pick the leader.
     let [first, second, survivor] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);
     world.lose_disk(second);
     world.restore(first, state).await;

@@ -1,7 +1,7 @@
 //! A cluster of the same name takes the addresses of a member, while a client holds a lock.
 //!
-//! Both clusters report the other, and neither changes its leader. The holder knows that address
-//! too, and yet keeps its lock and writes only to its own cluster.
+//! Each cluster reports the other, and neither changes its leader. The holder's endpoints include
+//! that address, and yet the holder keeps its lock and writes only to its own cluster.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const TTL: Duration = Duration::from_secs(5);
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
-    // The seeds take each server in turn, and so the leader too.
+    // The seed picks the server to replace, so that some seeds pick the leader.
     let twin = all[world.plan().seed as usize % all.len()];
     let others: Vec<u64> = all.iter().copied().filter(|id| *id != twin).collect();
     let endpoints = [&[twin], &others[..]].concat();
@@ -43,7 +43,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         return Err("the second cluster has caused an election in the first".to_owned());
     }
 
-    // The holder's client has to look for another leader, and meets the second cluster.
+    // Transfer leadership, so that the holder's client has to search for the leader and reaches the
+    // second cluster.
     let heir = others.iter().copied().find(|id| *id != leader);
     let servers = others.clone();
     let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };

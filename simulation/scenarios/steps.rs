@@ -11,7 +11,7 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 /// The machine from which a scenario observes all servers. Its links are never cut.
 pub(super) const ABOVE: u32 = 3;
 
-/// Asks the server `through` to add another one, and to make it a voter.
+/// Asks the server `through` to add the server `id`, and to make it a voter.
 pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
     let member = world.member(id);
     let add = async move {
@@ -58,7 +58,7 @@ pub(super) async fn same_state(servers: Vec<u64>) -> Result<(), String> {
     Ok(())
 }
 
-/// Applied index and hash of each server, once the indexes are the same.
+/// Returns each server's applied index and hash, or an error if the indexes differ.
 pub(super) async fn same_index(servers: Vec<u64>) -> Result<Vec<(u64, u64)>, String> {
     let mut states = Vec::new();
     for id in servers {

@@ -1,5 +1,5 @@
-//! Counts the faults behind each kind of damage, so that overlapping faults end it only when the
-//! last is over.
+//! Counts the active faults for each kind of damage. If faults overlap, the damage is repaired only
+//! when the last one ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +37,7 @@ pub(super) struct Damages {
 #[derive(Debug, Default)]
 struct Inner {
     faults: BTreeMap<Damage, u32>,
-    /// Faults of messages, by their numbers.
+    /// The active message faults, by their numbers in the schedule.
     messages: BTreeMap<u32, Fault>,
     /// Servers that must run from now on, despite earlier faults.
     mended: BTreeSet<Server>,
@@ -79,14 +79,16 @@ impl Damages {
     }
 
     /// Returns true if a server may start after a fault. It may not while its disk is broken. Once
-    /// the faults are over, only repaired servers may, including one that was still stopping then.
+    /// the faults are over, only the repaired servers may start, including one that was still
+    /// stopping during the repair.
     pub fn may_boot(&self, server: Server, over: bool) -> bool {
         let inner = self.inner();
         let broken = [Damage::FailingSyncs(server), Damage::FullDisk(server)];
         !broken.iter().any(|damage| inner.faults.contains_key(damage)) && (!over || inner.mended.contains(&server))
     }
 
-    /// Forgets all damage except that of other servers' disks. Returns the paused machines.
+    /// Forgets all damage, except that of the disks of servers outside `servers`. Returns the
+    /// machines that were paused.
     pub fn mend(&self, servers: &[Server]) -> Vec<Machine> {
         let mut inner = self.inner();
         inner.messages.clear();

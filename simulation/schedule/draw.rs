@@ -3,7 +3,7 @@
 //! Each family has its own generator, so a new kind of fault in one family doesn't change the
 //! others. Each seed draws once, log-uniformly, which families are enabled, how often their faults
 //! occur and how long they last. So some seeds see one rare fault in an otherwise calm run, and
-//! others see a hundred overlapping faults. The two find different mistakes.
+//! others see a hundred overlapping faults. The two kinds of run find different bugs.
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_core::levels::LEVEL_NEWEST;
@@ -14,15 +14,15 @@ use crate::history::Machine;
 
 /// The default length of a simulated run, in seconds.
 pub const SECONDS: u32 = 60;
-/// The first faults come after the cluster has had time to begin.
+/// No fault strikes before this time, so that the cluster can start.
 const QUIET_MS: u64 = 1500;
-/// The rates of two clocks may differ by 1 % (see the client's allowance), so each stays within
-/// less than half of that from true time.
+/// The greatest drift within the allowance, in parts per million. The client allows two clocks to
+/// differ by 1 %, so each must stay within less than 0.5 % of true time.
 pub const ALLOWED_PPM: i64 = 4_900;
 /// The drift of clocks that may exceed the allowance, in parts per million.
 const WILD_PPM: i64 = 300_000;
 
-/// The happenings to which any fault may be tied.
+/// The internal events that can trigger any fault.
 pub(super) const HAPPENINGS: &[Happening] = &[
     Happening::VoteWritten,
     Happening::EntriesWritten,
@@ -50,8 +50,8 @@ impl Chance {
         self.0.random_range(0..100) < of_hundred
     }
 
-    /// Draws a number between the bounds, with each octave equally likely. Uses only integers, so
-    /// that the result is the same on every platform.
+    /// Draws a number between the bounds, with each power of two equally likely. Uses only
+    /// integers, so that the result is the same on every platform.
     pub(super) fn log_uniform(&mut self, least: u64, most: u64) -> u64 {
         let least = least.max(1);
         let octaves = (most.max(least) / least).ilog2();
@@ -103,7 +103,7 @@ struct Weather {
 }
 
 impl Schedule {
-    /// A world of three servers and five clients without faults.
+    /// Returns a schedule for three servers and five clients, without faults.
     #[must_use]
     pub fn quiet(seed: u64, profile: Profile) -> Self {
         Self {
@@ -164,11 +164,12 @@ impl Schedule {
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);
-        // The patterns need the newest feature level, and so do instance ids and comparisons.
+        // These profiles never start at an older feature level, because the patterns, instance ids
+        // and the comparison of hashes all need the newest.
         if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
             schedule.upgrade(&mut faults);
         }
-        // Number the faults by time. Those tied to an event come last.
+        // Number the faults in order of time. Those that an event triggers come last.
         faults.sort_by_key(|(when, _)| match when {
             When::At(ms) => (*ms, 0),
             When::On { nth, .. } => (u64::MAX, *nth),
@@ -182,7 +183,8 @@ impl Schedule {
         u64::from(self.seconds) * 1000
     }
 
-    /// Sizes a fleet, and pauses, kills and cuts off its processes, often for longer than a TTL.
+    /// Draws the number of processes in a fleet, and faults that pause, kill and cut them off,
+    /// often for longer than a TTL.
     fn fleet(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "fleet");
         self.clients = chance.0.random_range(3..=5);
@@ -213,8 +215,8 @@ impl Schedule {
         }
     }
 
-    /// Loses messages between servers for a third of the run, so that some requeues have an unknown
-    /// outcome. Dying leaders alone rarely strike during one.
+    /// Drops messages between servers for a third of the run. A member that requeues the claims of
+    /// a set then sometimes doesn't learn the outcome. Dying leaders alone rarely cause that.
     fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
         let at = Chance::new(self.seed, "lost requeues").between(0, self.millis() / 2);
         faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 100, ms: Ms(self.millis() / 3) }));
@@ -225,7 +227,7 @@ impl Schedule {
         let mut chance = Chance::new(self.seed, family.name());
         let stressed = self.profile.stresses(family);
         if family == Family::Clocks {
-            // The seed determines the clocks' drift.
+            // Clocks get drift rates instead of faults with a duration.
             return self.clocks(chance, faults);
         }
         if family == Family::Disk && self.profile.has_real_disks() {
@@ -282,12 +284,13 @@ impl Schedule {
         }
     }
 
-    /// Draws faults that are tied to internal events.
+    /// Draws faults that internal events trigger.
     fn tied(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "tied");
         for _ in 0..chance.log_uniform(1, 24) {
             let Some(happening) = chance.pick(HAPPENINGS) else { return };
-            // Tie the fault to an early occurrence of a rare event, or it would never fire.
+            // For a rare event, pick an early occurrence. A later one might never come, and the
+            // fault wouldn't fire.
             let most = match happening {
                 Happening::EntriesWritten | Happening::EntriesSynced => 2000,
                 Happening::Granted | Happening::WriteForwarded => 300,
@@ -318,13 +321,14 @@ impl Schedule {
     /// faults.
     fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
-        // Many of the rare moments need the newest level.
+        // The profile `moments` always starts at the newest level, which many rare moments need.
         if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
         self.level = chance.0.random_range(1..LEVEL_NEWEST);
         if matches!(self.profile, Profile::ZooKeeper | Profile::Redis) {
-            // Its clients can't work before the upgrade.
+            // Upgrade at once, since the servers may be too old for ZooKeeper's and Redis'
+            // protocols.
             faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));
         } else if chance.percent(85) {
             let at = chance.0.random_range(QUIET_MS..self.millis().max(QUIET_MS + 1));
@@ -349,7 +353,7 @@ impl Schedule {
         }
     }
 
-    /// Breaks connections just after a request took effect, and before its answer leaves.
+    /// Breaks connections just after a request took effect, and before its answer is sent.
     fn broken_answers(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "broken answers");
         if chance.percent(50) {

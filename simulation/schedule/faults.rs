@@ -20,7 +20,7 @@ pub enum Family {
     Clocks,
     /// Members that come and go, and leadership that is handed over.
     Members,
-    /// Faults that are drawn only for a rare moment, at which they hurt.
+    /// Faults that are drawn only for a rare moment, because they are harmless at most other times.
     Moments,
     /// Mistakes of operators with disks and configurations, and members that apply entries wrongly.
     Mishaps,
@@ -66,7 +66,7 @@ macro_rules! faults {
         pub enum Fault { $($(#[$doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
 
         impl Fault {
-            /// Names of all kinds, with their families.
+            /// The name and family of each kind of fault.
             pub const KINDS: &[(&str, Family)] = &[$(($name, Family::$family),)*];
 
             #[must_use]
@@ -79,7 +79,7 @@ macro_rules! faults {
                 match self { $(Fault::$fault { .. } => Family::$family,)* }
             }
 
-            /// Returns its fields as names and texts.
+            /// Returns the name and the formatted value of each field.
             pub(super) fn parts(&self) -> Vec<(&'static str, String)> {
                 match self {
                     $(Fault::$fault { $($field,)* } => vec![$((stringify!($field), $field.show()),)*],)*
@@ -100,7 +100,7 @@ macro_rules! faults {
                 let mut all = Vec::new();
                 match self {
                     $(Fault::$fault { $($field,)* } => {
-                        // A fault without fields adds nothing.
+                        // Avoids an `unused_mut` warning for a fault without fields.
                         let _ = &mut all;
                         $(if let Some(less) = $field.smaller() {
                             let mut fault = self.clone();
@@ -129,8 +129,8 @@ impl Parts<'_> {
 }
 
 faults! {
-    /// A server is cut off from all others, in both directions; and from all clients but those on
-    /// its side.
+    /// A server is cut off in both directions from all other servers, and from all clients except
+    /// `clients`.
     Alone = "alone" in Network {
         whom: Whom,
         /// The clients that reach only this server.
@@ -149,19 +149,19 @@ faults! {
     }
     /// A set of servers with some clients is cut off from all others.
     Split = "split" in Network {
-        /// The servers on the one side.
+        /// The servers that are cut off together.
         side: Vec<Whom>,
-        /// The clients on that side.
+        /// The clients that stay with those servers.
         clients: Vec<u32>,
         ms: Ms,
     }
     /// One server reaches all others, which form two halves that can't reach each other.
     Bridge = "bridge" in Network {
-        /// The server that sees all others.
+        /// The server that reaches all others.
         middle: Whom,
         ms: Ms,
     }
-    /// A server's links to the other servers are cut and mended again and again.
+    /// A server's links to the other servers are cut and repaired again and again.
     Flap = "flap" in Network {
         whom: Whom,
         /// The length of each period with working links.
@@ -177,7 +177,7 @@ faults! {
         by_ms: Ms,
         ms: Ms,
     }
-    /// Servers are cut off one by one, and mended one by one in another order.
+    /// Servers are cut off one by one, and reconnected one by one in another order.
     Swizzle = "swizzle" in Network {
         /// The order of the cuts.
         cut: Vec<u64>,
@@ -233,7 +233,7 @@ faults! {
         permille: u32,
         ms: Ms,
     }
-    /// Some messages never arrive, and the sender waits to its deadline.
+    /// Some messages never arrive, and the sender waits until its deadline.
     Hanging = "hanging" in Messages {
         of: Of,
         /// The share of messages affected, in thousandths.
@@ -248,7 +248,7 @@ faults! {
         permille: u32,
         ms: Ms,
     }
-    /// Connections between a server and clients break inside of a message.
+    /// Connections between a server and clients break in the middle of a message.
     Torn = "torn" in Connections {
         whom: Whom,
         /// The share of messages affected, in thousandths.
@@ -270,7 +270,7 @@ faults! {
         whom: Whom,
         /// The part of the unsynced writes that survives.
         kept: Kept,
-        /// The time until its restart.
+        /// The time until the server restarts.
         down_ms: Ms,
     }
     /// A server stops gracefully.
@@ -291,7 +291,7 @@ faults! {
     /// A client's machine is switched off in the middle of its work, and restarts with no state.
     Off = "off" in Process {
         client: u32,
-        /// The time until its restart.
+        /// The time until the machine restarts.
         down_ms: Ms,
     }
     /// A server that crashes again and again.
@@ -301,16 +301,16 @@ faults! {
         times: u32,
         /// The part of the unsynced writes that survives each crash.
         kept: Kept,
-        /// The time for which it runs between crashes.
+        /// The time for which the server runs between crashes.
         up_ms: Ms,
-        /// The time for which it is down after each.
+        /// The time for which the server is down after each crash.
         down_ms: Ms,
     }
     /// All servers lose power at once.
     Blackout = "blackout" in Process {
         /// The part of the unsynced writes that survives on each server.
         kept: Kept,
-        /// The time until they restart, one after the other.
+        /// The time until the servers restart, one after the other.
         down_ms: Ms,
     }
     /// Restarts the servers one by one, with a version that has a newer feature level.
@@ -324,14 +324,14 @@ faults! {
     /// disk.
     LostDisk = "lost-disk" in Process {
         whom: Whom,
-        /// The time until it is replaced.
+        /// The time until the server is replaced.
         down_ms: Ms,
     }
 
-    /// A server loses its disk, and is started again with an empty one, under its old number.
+    /// A server loses its disk, and is started again with an empty one, under its old id.
     EmptyDisk = "empty-disk" in Process {
         whom: Whom,
-        /// The time until its restart.
+        /// The time until the server restarts.
         down_ms: Ms,
     }
 
@@ -350,7 +350,8 @@ faults! {
         by_ms: Ms,
         ms: Ms,
     }
-    /// Syncs fail. A server that meets one stops; it is started again when they work.
+    /// A server's syncs fail. The server exits at the first failure, and is restarted when its
+    /// syncs work again.
     FailingSync = "failing-sync" in Disk {
         whom: Whom,
         ms: Ms,
@@ -360,15 +361,15 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
-    /// A log record is corrupted while the server is down. The server is told to start, may refuse,
-    /// and is eventually replaced.
+    /// A log record is corrupted while the server is down. The server is restarted, may refuse to
+    /// start, and is eventually replaced.
     Rot = "rot" in Disk {
         whom: Whom,
-        /// The number of records after it in the log.
+        /// The position of the corrupt record, counted back from the end of the log.
         back: u64,
         /// The time for which the server is down.
         down_ms: Ms,
-        /// The time from then until it is replaced.
+        /// The time from the restart until the server is replaced.
         ms: Ms,
     }
 
@@ -382,7 +383,7 @@ faults! {
 
     /// A new server joins, and becomes a voter.
     Grow = "grow" in Members {
-        /// The time for which it is a learner.
+        /// The time for which the new server stays a learner.
         learns_ms: Ms,
     }
     /// A new server joins as a learner.
@@ -413,14 +414,14 @@ faults! {
     Leaderless = "leaderless" in Moments {
         ms: Ms,
     }
-    /// A server learns late that its reads are confirmed.
+    /// A server learns late that a quorum has confirmed its linearizable reads.
     SlowConfirm = "slow-confirm" in Moments {
         whom: Whom,
         /// The added delay.
         by_ms: Ms,
         ms: Ms,
     }
-    /// The state's memory is bounded just above its present size.
+    /// The state's memory limit is set just above its present size.
     FullState = "full-state" in Moments {
         /// Bytes by which the state may still grow.
         room: u32,
@@ -431,19 +432,20 @@ faults! {
     /// empties its disk.
     OnlySnapshots = "only-snapshots" in Mishaps {
         whom: Whom,
-        /// The time until its restart.
+        /// The time until the server restarts.
         down_ms: Ms,
     }
-    /// A server loses its snapshots, and keeps its log. The operator acts as for `only-snapshots`.
+    /// A server loses its snapshots, and keeps its log. If it refuses to start, the operator
+    /// empties its disk.
     OnlyLog = "only-log" in Mishaps {
         whom: Whom,
-        /// The time until its restart.
+        /// The time until the server restarts.
         down_ms: Ms,
     }
     /// A second cluster of the same name takes a server's place, at its peer address.
     Twin = "twin" in Mishaps {
         whom: Whom,
-        /// The time until the operator empties its disk.
+        /// The time until the operator empties the server's disk, which ends the second cluster.
         ms: Ms,
     }
     /// The operator copies a server's disk, and later starts the server from that copy. The

@@ -28,7 +28,7 @@ pub struct Ms(pub u64);
 /// The server that a fault strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Whom {
-    /// The one with this id.
+    /// The server with this id.
     Server(u64),
     /// The current leader.
     Leader,
@@ -59,7 +59,7 @@ impl Whom {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kept {
     Nothing,
-    /// This many of the oldest.
+    /// This number of the oldest unsynced writes survives.
     Writes(u32),
     All,
 }

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::history::{Machine, Server};
 
-/// The time by which a leader's links return before those between its followers.
+/// After the fault `leaderless`, the leader's links are repaired this much earlier than those
+/// between its followers.
 const LEADERS_HEAD_START: Ms = Ms(1000);
 
 /// Runs the faults of a schedule. Dropping it stops them.
@@ -81,7 +82,7 @@ impl<T: Target> Injector<T> {
             chance.shuffled(whole.into_iter().collect()).into_iter().take(voters / 2 + 1).collect();
         injection.mend_all(&core.iter().copied().collect::<Vec<Server>>()).await;
         for server in all.into_iter().filter(|server| !core.contains(server)) {
-            // Some lose power, and the others keep running in isolation.
+            // Each server outside the majority either loses power, or keeps running in isolation.
             if chance.percent(50) || !target.can_cut() {
                 target.kill(server, Kept::Nothing).await;
             } else {
@@ -280,8 +281,8 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Applies damage for a while, unless it is already in place. `set` applies it, and reverts it
-    /// once no fault needs it.
+    /// Applies damage for the duration `ms`. Calls `set(true)` unless another fault has already
+    /// done this damage, and `set(false)` once no fault needs it any longer.
     async fn apply_damage_for<F>(&self, damage: Damage, ms: Ms, record: Record, set: impl Fn(bool) -> F + Send + Sync)
     where
         F: Future<Output = bool> + Send,
@@ -405,11 +406,11 @@ impl<T: Target> Injection<T> {
             self.target.fill_disk(*server, false).await;
             self.target.pause(Machine::Server(*server), false).await;
         }
-        // A stop takes time, and an ending fault may start any server meanwhile. So all disks are
-        // mended first.
+        // This is a second loop, because stopping a server takes time, and a fault that ends
+        // meanwhile may restart any server. All disks must be repaired by then.
         for server in servers {
-            // A server that isn't a member yet couldn't join otherwise: the others may use features
-            // that its version lacks.
+            // Finish an interrupted upgrade. Otherwise a server that isn't a member yet might be
+            // unable to join, because the others use features that its version lacks.
             if let Some(version) = self.target.version_missed(*server) {
                 self.target.stop(*server).await;
                 self.target.upgrade(*server, version);

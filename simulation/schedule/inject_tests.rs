@@ -107,7 +107,7 @@ impl Target for FakeTarget {
     }
 }
 
-/// Longer than any test, so that only the end of all faults ends such a fault.
+/// An hour in milliseconds. A fault of this length lasts until the test ends all faults.
 const HOUR: &str = "3600000";
 
 fn schedule(faults: &[&str]) -> Schedule {
@@ -168,6 +168,6 @@ async fn effects_are_recorded_once() {
         .recorder()
         .read(|history| history.faults.iter().map(|fault| (fault.kind, fault.effective)).collect::<Vec<_>>());
     effects.sort_unstable();
-    // No message was lost, which is known only at the end.
+    // The fault `lost` affected no message. That is known, and recorded, only when it ends.
     assert_eq!(effects, [("alone", false), ("alone", true), ("lost", false)]);
 }

@@ -41,7 +41,8 @@ impl<T> Injection<T> {
         self.shared.over.sleep(Duration::from_millis(ms.0)).await;
     }
 
-    /// Returns true once faults must neither strike nor repair their damage.
+    /// Returns true once the period of faults is over. From then on, no fault may strike, or repair
+    /// its own damage.
     #[must_use]
     pub fn over(&self) -> bool {
         self.shared.over.stopped()

@@ -11,14 +11,15 @@ pub(super) fn between(one: &[Machine], other: &[Machine]) -> Vec<Link> {
     one.iter().flat_map(|one| other.iter().flat_map(|other| [(*one, *other), (*other, *one)])).collect()
 }
 
-/// All links between these machines and the rest of all.
+/// Returns all links between the machines in `side` and the other machines in `all`, in both
+/// directions.
 pub(super) fn around(side: &[Machine], all: &[Machine]) -> Vec<Link> {
     let rest: Vec<Machine> = all.iter().copied().filter(|machine| !side.contains(machine)).collect();
     between(side, &rest)
 }
 
-/// The links that a fault cuts, and for how long. There are none if its server is absent. Returns
-/// `None` for faults of other kinds.
+/// Returns the links that a fault cuts, and for how long. The list is empty if the fault's server
+/// doesn't exist. Returns `None` for a fault that doesn't cut links.
 pub(super) fn cut_by(
     fault: &Fault,
     all: &[Machine],

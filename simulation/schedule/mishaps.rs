@@ -2,7 +2,7 @@
 
 use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, draw::Chance};
 
-/// A new cluster has its instance id by then.
+/// No mishap strikes before this time, by which a new cluster has its instance id.
 const FIRST_MS: u64 = 3_000;
 
 fn loses_disk(fault: &Fault) -> bool {
@@ -10,7 +10,8 @@ fn loses_disk(fault: &Fault) -> bool {
 }
 
 impl Schedule {
-    /// Adds the mishaps that the guarantees cover: half a disk, and a second cluster.
+    /// Adds the mishaps that the guarantees cover: a disk that loses its log or its snapshots, and
+    /// a second cluster.
     pub(super) fn mishaps(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "mishaps");
         let is_stressed = self.profile.stresses(Family::Mishaps);
@@ -18,7 +19,8 @@ impl Schedule {
             return;
         }
         if is_stressed {
-            // Three servers tolerate only one lost disk at a time.
+            // Remove the other faults that lose a disk, since three servers tolerate only one lost
+            // disk at a time.
             faults.retain(|(_, fault)| !loses_disk(fault));
         }
         let gap_ms = if is_stressed { 3_000 } else { chance.log_uniform(4_000, 40_000) };
@@ -39,7 +41,7 @@ impl Schedule {
     }
 
     /// In the profile `lies`, adds one fault that the guarantees don't cover. Removes the faults
-    /// that take a disk or a voter away, so that a majority remains that agrees.
+    /// that take a disk or a voter away, so that a majority with the correct state remains.
     pub(super) fn lie(&self, faults: &mut Vec<(When, Fault)>) {
         if self.profile != Profile::Lies {
             return;
@@ -57,8 +59,9 @@ impl Schedule {
         if chance.percent(25) {
             return;
         }
-        // The history forks: a minority misses the writes, and then forms a majority with the
-        // server that has forgotten them.
+        // Fork the history. Some followers are down and miss the writes. They are then cut off from
+        // the leader together with the rolled-back server, and form a majority that lacks those
+        // writes.
         for place in 2..=self.servers / 2 + 1 {
             faults.push((
                 When::At(at),

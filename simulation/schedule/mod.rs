@@ -61,11 +61,11 @@ pub enum When {
     },
 }
 
-/// A fault and its moment.
+/// A fault and its trigger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timed {
-    /// Its number in the list as drawn. Removing other faults doesn't change the number, so the
-    /// fault behaves the same.
+    /// The fault's number in the schedule as drawn. Removing other faults doesn't change the
+    /// number, so the fault behaves the same.
     pub id: u32,
     pub when: When,
     pub fault: Fault,
@@ -80,11 +80,11 @@ pub struct Schedule {
     pub profile: Profile,
     /// The number of founders.
     pub servers: u8,
-    /// The feature level that they support at first.
+    /// The feature level that the founders support at first.
     pub level: u32,
     /// The number of client machines, from 2 to 16.
     pub clients: u8,
-    /// Simulated seconds until no more faults begin, and everything is mended.
+    /// Simulated seconds until no more faults begin, and everything is repaired.
     pub seconds: u32,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,

@@ -1,20 +1,21 @@
-//! Faults for rare moments. Faults at random times hardly ever strike there.
+//! Draws faults that strike at rare moments, which faults at random times would almost always miss.
 
 use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, draw::Chance};
 
 type Draw<T> = fn(&mut Chance, &Schedule) -> T;
 
-/// A moment, and the faults that hurt at it.
+/// A rare moment, and the faults that could expose a bug at that moment.
 struct Moment {
     happening: Happening,
-    /// About how often it happens in a run.
+    /// The approximate number of times that the moment occurs in a run.
     occurrences: u64,
-    /// The most strikes in a run. Few, where the faults last long.
+    /// Maximum number of times that the faults strike in a run. It is low for faults that last
+    /// long.
     strikes_max: u64,
     faults: Draw<Vec<Fault>>,
-    /// Draws the time from the happening to its faults.
+    /// Draws the delay between the event and its faults.
     delay_ms: fn(&mut Chance) -> u64,
-    /// Draws a fault that brings the moment about, if no worker can.
+    /// Draws a fault that causes the moment, if no worker can cause it.
     cause: Option<Draw<(When, Fault)>>,
 }
 
@@ -26,7 +27,8 @@ const MOMENTS: &[Moment] = &[
     at(Happening::WaitBegun, 40, 8, falls_behind),
     at(Happening::WatchHeldUp, 20, 4, falls_behind),
     at(Happening::PartSent, 200, 8, stream_breaks),
-    // A write needs a moment to reach the leader's log, or its answer can't get lost.
+    // Delay the fault until the write has reached the leader's log, so that only the answer is
+    // lost.
     Moment { delay_ms: |chance| chance.between(4, 16), ..at(Happening::NumberedWriteSent, 12, 2, no_leader_for_long) },
     Moment { cause: Some(answers_get_lost), ..at(Happening::AnswerLost, 6, 2, sessions_end) },
     at(Happening::SessionNearEnd, 400, 4, leader_returns),
@@ -40,8 +42,8 @@ pub(super) fn happenings() -> impl Iterator<Item = Happening> {
 }
 
 impl Schedule {
-    /// Returns true if workers bring rare moments about in this world. That doesn't depend on the
-    /// faults, so a shrunk schedule has the same workers.
+    /// Returns true if this world has the workers that cause rare moments. The answer doesn't
+    /// depend on the faults, so a shrunk schedule has the same workers.
     #[must_use]
     pub fn has_moments(&self) -> bool {
         match self.profile {
@@ -60,7 +62,8 @@ impl Schedule {
         }
         let mut chance = Chance::new(self.seed, "moments");
         if self.profile == Profile::Moments {
-            // A member that is away for a second or two then needs a snapshot.
+            // Snapshot and purge often, so that a member that is away for a second or two needs a
+            // snapshot.
             (self.snapshot_entries, self.keep_entries) = (chance.log_uniform(20, 80), chance.log_uniform(1, 4) - 1);
         }
         for moment in MOMENTS {
@@ -77,7 +80,8 @@ impl Schedule {
     }
 }
 
-/// The member misses entries that are purged meanwhile, and returns before its callers leave it.
+/// Cuts the member off for long enough to miss entries that get purged, but not so long that its
+/// callers move to another member.
 fn falls_behind(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Apart { whom: Whom::There, ms: Ms(chance.between(800, 4000)) }]
 }
@@ -92,7 +96,7 @@ fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     }]
 }
 
-/// Longer than a member looks for a leader.
+/// Leaves the cluster without a leader for longer than a member waits for one.
 fn no_leader_for_long(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Leaderless { ms: Ms(chance.between(5500, 7000)) }]
 }
@@ -102,7 +106,8 @@ fn answers_get_lost(chance: &mut Chance, schedule: &Schedule) -> (When, Fault) {
     (When::At(at), Fault::Unanswered { of: Of::Calls, permille: 200, ms: Ms(3000) })
 }
 
-/// No client reaches a server, so sessions end before their writes can be repeated.
+/// Cuts all clients off from all servers, so that sessions expire before their writes can be
+/// retried.
 fn sessions_end(chance: &mut Chance, schedule: &Schedule) -> Vec<Fault> {
     let side = (1..=u64::from(schedule.servers)).map(Whom::Server).collect();
     vec![Fault::Split { side, clients: Vec::new(), ms: Ms(chance.between(1500, 5000)) }]
@@ -112,18 +117,21 @@ fn leader_returns(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Leaderless { ms: Ms(chance.between(1000, 4000)) }]
 }
 
-/// The member also applies late, or it would have the write anyway by the time that it answers.
+/// Delays the member's read confirmations, and its applies too. Otherwise the member would have
+/// applied the write by the time that it answers, which would hide a stale read.
 fn slow_reads(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     let (whom, by_ms, ms) = (Whom::There, chance.between(100, 300), Ms(1500));
     vec![Fault::SlowConfirm { whom, by_ms: Ms(by_ms), ms }, Fault::SlowApply { whom, by_ms: Ms(by_ms * 2), ms }]
 }
 
-/// The client gives its first attempt up after a second, and its cancellation is late, too.
+/// Stalls the member's connections. The client gives up its first attempt after a second, and both
+/// that attempt and its cancellation arrive late.
 fn request_is_late(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Stalled { whom: Whom::There, permille: 1000, by_ms: Ms(chance.between(2000, 6000)), ms: Ms(1100) }]
 }
 
-/// Lost answers make clients repeat writes that the full state may refuse then.
+/// Fills the state, and lets some calls hang. Clients then retry writes, and the full state may
+/// refuse the retries.
 fn state_is_full(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     let (room, ms) = (chance.log_uniform(200, 4000) as u32, Ms(chance.between(1000, 8000)));
     vec![Fault::FullState { room, ms }, Fault::Hanging { of: Of::Calls, permille: 30, ms }]

@@ -38,9 +38,9 @@ const VOTERS_MIN: usize = 3;
 pub struct Operator {
     world: World,
     machine: NodeId,
-    /// The client id in the operator's recorded calls.
+    /// The client id under which the operator's calls are recorded.
     number: ClientId,
-    /// Held during a change.
+    /// Held during a change of members, so that only one runs at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
     view: Arc<Mutex<MembershipView>>,
 }
@@ -55,14 +55,15 @@ struct MembershipView {
 }
 
 impl MembershipView {
-    /// Returns true if a quorum of these voters has all acknowledged writes, and can commit.
+    /// Returns true if a majority of `voters` has intact disks. The cluster then still has all
+    /// acknowledged writes, and can commit.
     fn can_bear(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
         voters.difference(lost).count() > voters.len() / 2
     }
 }
 
 impl Operator {
-    /// On a machine of its own.
+    /// Creates the operator on a machine of its own.
     #[must_use]
     pub fn new(world: &World) -> Self {
         let machine =
@@ -111,8 +112,9 @@ impl Operator {
         may
     }
 
-    /// As [`Operator::may_lose`], for a server that never returns. That needs a founded cluster:
-    /// founders wait for each other, and this operator doesn't use `--found-without`.
+    /// Like [`Operator::may_lose`], but for a server that never returns. It also refuses before the
+    /// first election, because founders wait for each other, and this operator doesn't use
+    /// `--found-without`.
     #[must_use]
     pub fn may_retire(&self, id: u64) -> bool {
         self.world.recorder().read(|history| !history.leaders.is_empty()) && self.may_lose(id)
@@ -173,8 +175,8 @@ impl Operator {
         self.change(format!("promote {id}"), promote).await
     }
 
-    /// Removes a server. With `force` it does so although others are down, and the cluster may
-    /// stall until they return.
+    /// Removes a server. With `force`, it is removed even if other servers are down, and the
+    /// cluster may stall until they return.
     async fn remove_this(&self, id: u64, force: bool) -> bool {
         let remove = move |client: Client| async move { client.cluster().remove(id, force).await.map(drop) };
         let what = if force { format!("remove {id} by force") } else { format!("remove {id}") };
@@ -182,7 +184,7 @@ impl Operator {
     }
 
     /// Adds `newcomer` as a voter or learner and removes `leaver`, step by step. Returns false if
-    /// it gave up, which it never does with `insist`.
+    /// the operator gave up. With `insist`, it never gives up.
     async fn bring(&self, newcomer: Option<(u64, bool)>, leaver: Option<u64>, insist: bool) -> bool {
         let until = self.world.recorder().now() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
         let mut removals = 0;
@@ -194,8 +196,8 @@ impl Operator {
                     (Some((id, true, Some(false))), _) => drop(self.promote_this(id).await),
                     (_, Some(id)) => {
                         removals += 1;
-                        // Servers that are down meanwhile come back, and `may_lose` bounds those
-                        // that don't.
+                        // Force the removal from the second attempt on. That is safe, since servers
+                        // that are down come back, and `may_lose` limits those that don't.
                         self.remove_this(id, removals > 1).await;
                     }
                     (_, None) => return true,
@@ -204,7 +206,7 @@ impl Operator {
                 return false;
             }
             if !insist && self.world.recorder().now() > until {
-                // The outcome of the last change decides the voters.
+                // Read the members again, since the last change may or may not have taken effect.
                 self.members().await;
                 return false;
             }
@@ -278,7 +280,8 @@ impl Operator {
         self.bring(Some((newcomer, true)), Some(id), false).await && self.farewell(id).await
     }
 
-    /// Replaces a server that lost its disk (see [`Operator::may_lose`]), however long that takes.
+    /// Replaces a server that lost its disk, however long that takes. [`Operator::may_lose`] must
+    /// have allowed the loss.
     pub async fn replace_lost(&self, id: u64) {
         self.view().replacing += 1;
         self.world.retire(id);

@@ -13,33 +13,37 @@ pub enum Profile {
     Calm,
     Three,
     Five,
-    /// Clocks beyond the allowance. Only fencing must hold then.
+    /// Clocks drift by more than the allowance. Only the guarantees that need no clocks, such as
+    /// fencing, must hold.
     Drift,
     /// Servers that crash all the time.
     Storm,
-    /// Links and messages at their worst.
+    /// The most intense faults of links and messages.
     Network,
-    /// Disks at their worst.
+    /// The most intense faults of disks.
     Disk,
     /// Servers that lose their disks and come back empty, at the worst moments.
     LostDisk,
-    /// Disks that keep half of their files, and second clusters of the same name.
+    /// Disks that lose their log or their snapshots, and second clusters of the same name.
     Mishaps,
-    /// One rolled-back disk or misapplied entry. Members must only agree again.
+    /// One rolled-back disk or misapplied entry. Writes may be lost, but the members must reach the
+    /// same state again.
     Lies,
     /// Members that come and go all the time.
     Members,
     /// Real sled in real directories. Processes are killed; disks have no faults.
     Sled,
-    /// Every kind of work, and faults at rare moments.
+    /// Every kind of work, and faults that strike at rare moments.
     Moments,
     /// ZooKeeper clients and keys that expire, beside the other work.
     ZooKeeper,
     /// Redis clients, alone or beside the other work.
     Redis,
-    /// Sets, priorities and `max_hold`, on the names that single locks and etcd's clients use.
+    /// Sets of locks, priorities and `max_hold`, competing with single locks and etcd's clients for
+    /// the same names.
     Sets,
-    /// A fleet uses this pattern instead of plain calls, and its processes fail often.
+    /// A fleet of processes uses this pattern instead of the usual workload. The processes fail
+    /// often.
     Fleet(Pattern),
 }
 
@@ -96,11 +100,12 @@ impl Profile {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
 
-    /// The profile of a seed in a run that names none. Of each forty consecutive seeds, every
-    /// other profile gets one, and the default profile the rest.
+    /// Returns a seed's profile for a run without `--profile`. Of any forty consecutive seeds, each
+    /// special profile gets one, and the default profile gets the rest.
     #[must_use]
     pub fn of_seed(seed: u64) -> Profile {
-        // Even seeds come first, so that a few seeds have both the default profile and others.
+        // Even seeds walk the table from the front, and odd ones from beyond its end. So even a few
+        // consecutive seeds get both the default profile and others.
         let (turn, is_even) = ((seed % 40 / 2) as usize, seed.is_multiple_of(2));
         let place = if is_even { turn + 1 } else { 40 - turn };
         TABLE.get(place).map_or(Profile::Default, |(profile, ..)| *profile)
@@ -110,7 +115,7 @@ impl Profile {
         TABLE.iter().find(|(profile, ..)| *profile == self)
     }
 
-    /// Its name, as `--profile` takes it.
+    /// Returns the profile's name, as `--profile` takes it.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.row().map_or("", |(_, name, _)| name)
@@ -137,7 +142,8 @@ impl Profile {
         self == Profile::Sled
     }
 
-    /// Kinds of a family that come more often than the others.
+    /// Returns the kinds of faults in this family that the profile draws more often than the
+    /// others.
     pub(super) fn favours(self, family: Family) -> &'static [&'static str] {
         match (self, family) {
             (Profile::LostDisk, Family::Process) => &["empty-disk", "empty-disk", "kill"],

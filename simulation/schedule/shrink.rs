@@ -2,7 +2,8 @@
 //!
 //! Each round reduces the seconds, the number of faults, each fault's strength, and the numbers of
 //! clients and servers. Faults are removed by delta debugging: halves first, then quarters, down to
-//! single ones. Rounds repeat until none helps. Every candidate is run, so the result does fail.
+//! single ones. Rounds repeat until none helps. Every candidate is run, so the result is known to
+//! fail.
 
 use super::{Schedule, Timed};
 
@@ -75,7 +76,7 @@ impl<'a> Shrink<'a> {
                 let left =
                     |(place, timed): (usize, &Timed)| (!(from..from + length).contains(&place)).then(|| timed.clone());
                 let faults = self.best.faults.iter().enumerate().filter_map(left).collect();
-                // After a removal, the following faults have moved to this position.
+                // Don't advance after a removal: the following faults have moved to this position.
                 if self.attempt(Schedule { faults, ..self.best.clone() }) {
                     fewer = true;
                 } else {

@@ -202,7 +202,8 @@ impl Target for SimulatedTarget {
     }
 
     fn next_version(&self) -> u32 {
-        // A change that was broken off is finished first. Old clusters skip the versions between.
+        // If the last upgrade was interrupted, finish it first. An old cluster jumps straight to
+        // the newest level.
         (self.world.newest_level() + u32::from(!self.world.levels_differ())).max(LEVEL_NEWEST)
     }
 
@@ -328,7 +329,8 @@ impl Target for SimulatedTarget {
     }
 }
 
-/// Returns the messages that a fault affects, and the probability that it gives each fate.
+/// Returns the kind of messages that a fault affects, and the probabilities of delay, duplication
+/// and loss that it adds.
 fn odds(fault: &Fault) -> Option<(Of, Odds)> {
     let share = |permille: u32| f64::from(permille.min(1000)) / 1000.0;
     let late = |by: Ms| Duration::from_millis(by.0);

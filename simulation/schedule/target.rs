@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 use super::{Fault, Happening, Kept, Timed, injection::Injection, links::Link};
 use crate::history::{ClientId, Machine, Recorder, Server, Time};
 
-/// A cluster with its clients, and ways to break it. The call that does some damage also repairs
-/// it. The injector never repeats damage that is already in place.
+/// A cluster with its clients, and the ways to break it. Most methods both do and repair one kind
+/// of damage, depending on an argument. The injector never repeats damage that is already in place.
 pub trait Target: Send + Sync + Sized + 'static {
     fn recorder(&self) -> &Recorder;
     /// All servers, up or down, in order.
@@ -28,12 +28,13 @@ pub trait Target: Send + Sync + Sized + 'static {
 
     /// Returns true if this target can cut links.
     fn can_cut(&self) -> bool;
-    /// Repairs or cuts links. Returns true if that changed anything.
+    /// Repairs these links if `whole` is true, and otherwise cuts them. Returns true if that
+    /// changed anything.
     fn set_links(&self, links: &[Link], whole: bool) -> impl Future<Output = bool> + Send;
     /// Replaces the current message faults.
     fn set_messages(&self, faults: &[Fault]) -> impl Future<Output = ()> + Send;
-    /// Counts the messages affected so far by cuts of these links, or else by message faults.
-    /// Returns `None` if the target doesn't count them.
+    /// Counts the messages affected so far: by cuts of `links`, or by message faults if `links` is
+    /// `None`. Returns `None` if the target doesn't count messages.
     fn affected(&self, links: Option<&[Link]>) -> impl Future<Output = Option<u64>> + Send;
     /// Delays a server's messages. `None` ends the delay.
     fn slow_sends(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
@@ -46,7 +47,7 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn kill_all(&self, kept: Kept) -> impl Future<Output = bool> + Send;
     /// Stops a server gracefully, and waits for that. Returns true if it was running.
     fn stop(&self, server: Server) -> impl Future<Output = bool> + Send;
-    /// Starts a server that is down, if it `may` be started.
+    /// Starts a server that is down, if `may` returns true.
     fn boot(&self, server: Server, may: impl FnOnce() -> bool + Send) -> impl Future<Output = ()> + Send;
     /// Returns the feature level for an upgrade that begins now.
     fn next_version(&self) -> u32 {
@@ -61,8 +62,8 @@ pub trait Target: Send + Sync + Sized + 'static {
     /// Pauses or resumes a machine. Returns true if that changed anything.
     fn pause(&self, machine: Machine, paused: bool) -> impl Future<Output = bool> + Send;
 
-    /// Sets the duration of syncs, or restores it with `None`. Returns true if the server is
-    /// running, as do the other faults of disks.
+    /// Sets the duration of syncs, or restores it with `None`. Like the other disk faults, returns
+    /// true if the server is running.
     fn slow_syncs(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
     /// Delays the application of committed entries. `None` ends the delay.
     fn slow_applies(&self, _server: Server, _by: Option<Duration>) -> impl Future<Output = bool> + Send {

@@ -43,7 +43,7 @@ fn every_kind_of_fault_and_every_happening_is_drawn() {
 }
 
 #[test]
-fn forty_seeds_of_a_plain_run_have_every_profile() {
+fn forty_consecutive_seeds_have_every_profile() {
     for first in [1, 7_310_027] {
         let drawn: BTreeSet<Profile> = (first..first + 40).map(Profile::of_seed).collect();
         assert_eq!(drawn, Profile::all().collect());
@@ -108,7 +108,7 @@ fn comments_and_empty_lines_are_skipped() {
     assert_eq!((schedule.seed, schedule.faults.len()), (7, 1));
 }
 
-/// Shrinks with a predicate instead of a world.
+/// Shrinks a schedule, with the predicate `fails` standing in for a run of a world.
 fn shrunk(schedule: Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> (Schedule, u32) {
     assert!(fails(&schedule), "it must fail to begin with");
     Shrink::run(schedule, 10_000, &mut fails, &mut |_, _| {})
@@ -133,7 +133,7 @@ fn shrinking_finds_the_two_faults_that_matter() {
 }
 
 #[test]
-fn shrinking_makes_faults_shorter_as_far_as_they_still_matter() {
+fn shrinking_shortens_faults_while_they_still_cause_the_failure() {
     let mut schedule = Schedule::quiet(1, Profile::Default);
     let pause = Fault::Pause { whom: Whom::Leader, ms: Ms(8000) };
     schedule.faults.push(Timed { id: 9, when: When::At(2000), fault: pause });
@@ -144,7 +144,7 @@ fn shrinking_makes_faults_shorter_as_far_as_they_still_matter() {
 }
 
 #[test]
-fn shrinking_ends_with_nothing_where_no_fault_matters() {
+fn shrinking_removes_all_faults_if_none_matters() {
     let (smallest, _) = shrunk(busy(), |_| true);
     assert_eq!(smallest.faults, []);
 }

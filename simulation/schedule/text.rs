@@ -13,12 +13,12 @@ use ringfence_probes::hooks::Happening;
 
 use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts};
 
-/// Returns the happenings for any fault, and the rare moments that have their own faults.
+/// Returns all events that can trigger a fault: the general ones, and the rare moments.
 pub fn happenings() -> impl Iterator<Item = Happening> {
     HAPPENINGS.iter().copied().chain(super::moments::happenings())
 }
 
-/// Its name in a file: `VoteWritten` is `vote-written`.
+/// Returns an event's name in a schedule file: `VoteWritten` is `vote-written`.
 fn happening_name(happening: Happening) -> String {
     let mut name = String::new();
     for letter in format!("{happening:?}").chars() {
@@ -105,7 +105,7 @@ impl FromStr for Timed {
         let mut words = line.split_whitespace();
         let id = number(words.next().unwrap_or_default())?;
         let words: Vec<&str> = words.collect();
-        // A moment has two words or five.
+        // A trigger has two words (`at MS`) or five (`on WHAT NTH after MS`).
         let moment = if words.first() == Some(&"on") { 5 } else { 2 };
         let (when, fault) = words.split_at(moment.min(words.len()));
         Ok(Timed { id, when: when.join(" ").parse()?, fault: fault.join(" ").parse()? })

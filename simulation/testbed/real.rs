@@ -26,8 +26,8 @@ pub trait Processes: Send + Sync {
     fn machine(&self, client: ClientId) -> Option<Handle>;
     /// Subscribes to the servers' observed events, each with its time and server.
     fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)>;
-    /// Returns the newest revision that the log's recorder has received. Older ones may be
-    /// compacted.
+    /// Returns the newest revision that the watch which reconstructs the log has received. Only
+    /// revisions up to it may be compacted.
     fn told_up_to(&self) -> u64;
 }
 
@@ -91,16 +91,16 @@ impl Testbed {
         self.processes.on_happening()
     }
 
-    /// A client that knows these servers. Make it and use it on a client's machine.
+    /// Creates a client that knows these servers. Create and use it only on a client's machine.
     ///
     /// # Errors
-    /// If the client can't be made.
+    /// The client can't be built.
     pub fn client(&self, servers: &[Server], deadline: Duration) -> Result<Client, String> {
         let endpoints = servers.iter().map(|server| self.processes.endpoint(*server));
         Client::builder(endpoints).deadline(deadline).build().map_err(|error| error.to_string())
     }
 
-    /// Runs something on a client's machine.
+    /// Spawns `work` on a client's machine.
     ///
     /// # Panics
     /// If there is no such machine.
@@ -132,16 +132,17 @@ pub(crate) fn abandon(_: &Session) -> bool {
     false
 }
 
-/// Returns the newest revision up to this one that may be compacted. The log's recorder must have
-/// received it.
+/// Returns the newest revision up to `revision` that may be compacted. The watch that reconstructs
+/// the log must have received it first.
 pub(crate) fn forgettable(testbed: &Testbed, revision: u64) -> u64 {
     revision.min(testbed.processes.told_up_to())
 }
 
 /// Records a session's last acknowledged renewal, inferred from its remaining lease.
 ///
-/// The recorded lease is the client's, shortened by its allowance for drift. After it, the client
-/// closes the session itself, which looks like an expiry from outside.
+/// The recorded TTL is the one that the client uses, which is shortened by the allowance for drift.
+/// When that TTL has passed, the client closes the session itself. From outside, that looks like an
+/// expiry.
 pub(crate) fn record_last_renewal(recorder: &Recorder, session: &Session) {
     let now = Duration::from_nanos(recorder.now());
     let left = session.remaining();

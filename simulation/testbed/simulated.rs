@@ -13,7 +13,7 @@ pub(crate) fn abandon(session: &Session) -> bool {
     true
 }
 
-/// Returns `revision`, since the simulation may compact any.
+/// Returns `revision`, since the simulation may compact any revision.
 pub(crate) fn forgettable(_: &Testbed, revision: u64) -> u64 {
     revision
 }

@@ -1,5 +1,5 @@
-//! Runs a test that compares worlds in its own process. Beside other tests' worlds on other
-//! threads, two tasks sometimes wake in another order, for an unknown reason.
+//! Runs a test that compares two worlds in a process of its own. If other tests run worlds on other
+//! threads, two tasks sometimes wake in a different order. The reason is unknown.
 
 use std::process::Command;
 

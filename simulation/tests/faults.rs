@@ -112,8 +112,8 @@ fn replicas_agree_and_one_server_leads_a_term() {
 }
 
 #[test]
-fn the_same_seed_is_the_same_world() {
-    if !alone("faults::the_same_seed_is_the_same_world") {
+fn the_same_seed_gives_the_same_trace() {
+    if !alone("faults::the_same_seed_gives_the_same_trace") {
         return;
     }
     let (one, hash) = world(11, plan(), trouble);

@@ -44,7 +44,7 @@ mod simulated {
         }
     }
 
-    /// Each of these schedules once showed a bug.
+    /// Replays the schedules in `regressions/`, each of which reproduces a fixed bug.
     #[test]
     fn kept_schedules_pass() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions");

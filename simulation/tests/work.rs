@@ -14,7 +14,7 @@ use ringfence_simulation::{
 
 use crate::alone::alone;
 
-/// A world with this seed and these weights, without faults.
+/// Runs a world without faults, with this seed and these weights, and returns its history.
 fn quiet(seed: u64, weights: &Weights, seconds: u64) -> History {
     let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
     runtime.set_time_limit(Duration::from_secs(600));
@@ -134,7 +134,7 @@ fn without_faults_all_kinds_of_work_are_done() {
         Told::Failed(error) => Some(error.as_str()),
         _ => None,
     });
-    // Some watches have very short deadlines, and others are cancelled.
+    // Allow two errors: some watches have very short deadlines, and others are cancelled.
     let failures: Vec<&str> = failures.filter(|error| !["unavailable", "Requested"].contains(error)).collect();
     assert!(failures.is_empty(), "{failures:?}");
     assert!(!history.last.is_empty());
@@ -172,7 +172,8 @@ fn the_same_seed_makes_the_same_history() {
     if !alone("work::the_same_seed_makes_the_same_history") {
         return;
     }
-    // Each on a thread of its own: the order of std's hash maps is seeded once for each thread.
+    // Run each world on its own thread, because the order of std's hash maps is seeded once for
+    // each thread.
     let world = || std::thread::spawn(|| quiet(9, &everything(), 10)).join().expect("a world without a panic");
     let (one, other) = (world(), world());
     let different = one.calls.iter().zip(&other.calls).find(|(one, other)| one != other);

@@ -14,7 +14,7 @@ use crate::{
     history::{Action, Answer, Call, Ended, Entry, History, Mode, Time, Told, Version},
 };
 
-/// A new cluster has this revision from its start on, and no change made it.
+/// The revision of a new cluster. No change creates it, so no watch reports it.
 pub const BLANK: u64 = 1;
 
 /// A change, with the fields that identify a claim.
@@ -64,7 +64,7 @@ struct Queues {
     keys: BTreeMap<String, (String, u64)>,
 }
 
-/// The log as entries, numbered by revisions.
+/// Reconstructs the log, with one entry for each revision, indexed by that revision.
 #[must_use]
 pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
     let known = CallEvidence::of(calls);
@@ -74,14 +74,14 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
     [(BLANK, blank)].into_iter().chain(entries).collect()
 }
 
-/// The calls' evidence about the ends of sessions and claims.
+/// What the clients' calls reveal about why sessions and claims ended.
 struct CallEvidence {
     /// Sessions that a client may have closed, each with that call's start.
     closed: BTreeMap<u64, Time>,
     /// Tokens that a client may have released, each with that call's start.
     released: BTreeMap<u64, Time>,
-    /// Tokens of locks that a client received. Latches aren't included, since they act on their
-    /// own.
+    /// The tokens of locks that a client received. Tokens of `LeaderLatch`es aren't included, since
+    /// a latch resigns without a recorded call.
     held: BTreeSet<u64>,
 }
 
@@ -130,7 +130,8 @@ impl Queues {
                 Some(value) if change.claimed_by != 0 && change.first => {
                     let Some((name, _)) = version.key.rsplit_once('/') else { continue };
                     let (token, session) = (version.revision, change.claimed_by);
-                    // Only the workload's locks state their mode. All others are exclusive.
+                    // Only the workload's locks store their mode in the claim's value. All other
+                    // claims are exclusive.
                     let mode = value.parse().unwrap_or(Mode::Exclusive);
                     self.keys.insert(version.key.clone(), (name.to_owned(), token));
                     let claim = Claim { session, mode, owner: false };
@@ -192,7 +193,8 @@ fn grant(queue: &mut Queue) -> Vec<(u64, u64)> {
     granted
 }
 
-/// Returns a key's session, if only that session's end deletes the key.
+/// Returns the session that a key is bound to, for the keys below `s/`. Only the end of that
+/// session deletes such a key.
 fn session_of(key: &str) -> Option<u64> {
     let (session, _) = key.strip_prefix("s/")?.split_once('/')?;
     u64::from_str_radix(session, 16).ok()
@@ -230,15 +232,15 @@ pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     wrong
 }
 
-/// Returns a time by which each revision was certainly applied, because a client received it or a
-/// later one.
+/// Returns for each revision a time by which it was certainly applied: when a client first received
+/// that revision or a later one.
 #[must_use]
 pub fn known(history: &History, heard: &[(Time, u64)]) -> Vec<(u64, Time)> {
     let mut heard = heard.to_vec();
     for call in &history.calls {
         match &call.ended {
             Ended::Ok(Answer::Token { token }) => heard.push((call.end, *token)),
-            // The answer repeats the requested revision.
+            // A compaction's answer only repeats the requested revision, so it proves nothing.
             Ended::Ok(_) if matches!(call.action, Action::Compact { .. }) => {}
             Ended::Ok(answer) => heard.extend(answer.revision().map(|revision| (call.end, revision))),
             _ => {}

@@ -21,7 +21,7 @@ fn leaves(revision: u64, session: u64) -> Vec<Change> {
     gone(revision, format!("l/0/{session:016x}-a"))
 }
 
-/// Each revision arrives at ten times its number.
+/// Builds the watch events of revisions 1, 2 and so on, which arrive at the times 10, 20 and so on.
 fn told(all: Vec<Vec<Change>>) -> ByRevision {
     (1..).zip(all).map(|(revision, changes)| (revision, (revision * 10, changes))).collect()
 }
@@ -63,16 +63,17 @@ fn a_claim_that_ends_without_a_release_counts_as_expired() {
     for action in [Action::Release { lock: "l/0".into(), session: 7, token: 1 }, Action::CloseSession { session: 7 }] {
         let calls = [held.clone(), call(9, action.clone(), Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [0; 0]);
-        // Releasing a claim that is already gone doesn't count as its end.
+        // A release that starts after the claim has gone can't be the cause, so the claim counts as
+        // expired.
         let calls = [held.clone(), call(99, action, Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [7]);
     }
-    // No client received the grant, so the wait may have been given up.
+    // No client received the grant, so its caller may have withdrawn the claim. That is no expiry.
     assert_eq!(entries(&told, &[])[&2].expired, [0; 0]);
 }
 
 #[test]
-fn a_key_of_a_session_goes_with_it() {
+fn a_deleted_key_of_a_session_shows_that_the_session_ended() {
     let told = told(vec![gone(1, "s/00000000000000ff/0".into()), gone(2, "k/1".into())]);
     let entries = entries(&told, &[]);
     assert_eq!((&entries[&1].expired[..], entries[&2].expired.len()), (&[255][..], 0));
@@ -103,7 +104,7 @@ fn a_revision_is_known_once_a_client_receives_it_or_a_later_one() {
 /// Returns the checkers that reject these events and calls.
 fn rejected(told: &ByRevision, calls: Vec<Call>, beliefs: Vec<Belief>) -> Vec<&'static str> {
     let mut history = History { calls, beliefs, clocks_within_allowance: true, end: 1000, ..History::default() };
-    // Both sessions live on, so no claim expires.
+    // Give both sessions long leases, so that no expiry can explain the end of a claim.
     history.renewals = [7, 8].map(|session| Renewed { session, ttl_ms: 10_000, sent: 1, acknowledged: 2 }).to_vec();
     history.entries = entries(told, &history.calls);
     let heard: Vec<_> = told.iter().map(|(revision, (at, _))| (*at, *revision)).collect();

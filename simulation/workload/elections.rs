@@ -12,7 +12,7 @@ use super::{
 };
 use crate::history::{Action, Answer, Ended, Mode, Observed, Time};
 
-/// The name of an election, from 0.
+/// Returns the name of the election with this number, from 0.
 pub(super) fn name(number: usize) -> String {
     format!("e/{number}")
 }
@@ -27,7 +27,7 @@ pub(super) async fn candidate(mut worker: Worker) {
     }
 }
 
-/// One candidacy, through all leaderships that it wins.
+/// Campaigns in an election for a while, and leads each time that it wins.
 async fn stand(worker: &mut Worker, election: &str) {
     let until = tokio::time::Instant::now() + worker.time(500.0, 20_000.0);
     // The earliest time at which the claim for the next leadership may have been made. A latch
@@ -65,7 +65,7 @@ pub(super) fn stood(worker: &Worker, election: &str, session: u64, since: Time, 
     worker.recorder().call_since(worker.me(), since, action).end(ended);
 }
 
-/// Leads for a while. True if it still leads then, false if it lost its leadership.
+/// Leads for a while. Returns true if the worker still leads at the end.
 async fn lead(
     worker: &mut Worker,
     latch: &LeaderLatch,
@@ -104,7 +104,7 @@ async fn resign(worker: &mut Worker, latch: LeaderLatch, election: &str, session
     let action = Action::Release { lock: election.to_owned(), session, token };
     match worker.chance(0.2) {
         true => {
-            // It resigns in the background.
+            // A dropped latch resigns in the background, so the call's outcome is unknown.
             drop(worker.recorder().call(worker.me(), action));
             drop(latch);
         }

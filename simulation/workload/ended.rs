@@ -4,8 +4,8 @@ use ringfence_client::Error;
 
 use crate::history::Ended;
 
-/// Classifies the error of a write that is sent once or has a number. The client itself reports
-/// unknown outcomes.
+/// Classifies the error of a write that is sent only once, or is numbered. For such writes, the
+/// client's error itself says whether the outcome is unknown.
 #[must_use]
 pub fn write(error: &Error) -> Ended {
     match error {
@@ -20,7 +20,7 @@ pub fn write(error: &Error) -> Ended {
     }
 }
 
-/// Classifies the error of an idempotent call that the client repeats. A refusal describes only the
+/// Classifies the error of an idempotent call that the client retries. A refusal describes only the
 /// last attempt, so it counts only if all attempts were answered.
 #[must_use]
 pub fn repeated(error: &Error, all_answered: bool) -> Ended {
@@ -31,8 +31,9 @@ pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Classifies the error of a call that the client continues in the background. Only a refusal by
-/// the cluster ends it.
+/// Classifies the error of a call that the client keeps retrying in the background after it has
+/// returned. Only a refusal by the cluster ends those retries, so any other error leaves the
+/// outcome unknown.
 #[must_use]
 pub fn pursued(error: &Error, all_answered: bool) -> Ended {
     match error {

@@ -12,7 +12,7 @@ use crate::{
     testbed,
 };
 
-/// The name of one of the keys that all write.
+/// Returns the name of one of the keys that all writers share.
 pub(super) fn key(number: u64) -> String {
     format!("k/{number}")
 }
@@ -25,7 +25,8 @@ impl Worker {
     }
 }
 
-/// A worker that writes. `numbered`: within sessions, so that retries are recognised.
+/// A worker that writes keys. With `numbered`, it writes within sessions, so that the cluster
+/// recognizes retries.
 pub(super) async fn writer(mut worker: Worker, numbered: bool) {
     let mut session: Option<Session> = None;
     let mut known = None;
@@ -54,7 +55,8 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
     }
 }
 
-/// Makes one write. Takes and returns a key with its last known value.
+/// Makes one write. `known` is a key with its last known value, which a swap can expect. Returns
+/// the same for the next write.
 async fn write(
     worker: &mut Worker,
     kv: &Kv,

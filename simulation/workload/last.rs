@@ -12,10 +12,11 @@ use crate::{history::Seen, testbed::Testbed};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The pause between two polls.
 const POLL: Duration = Duration::from_millis(250);
-/// Abandoned sessions end within the longest TTL, plus the time that a change of leaders adds.
+/// Maximum wait for abandoned sessions to expire: the longest TTL, plus the time that a change of
+/// leaders adds.
 const STILL_MAX: Duration = Duration::from_secs(40);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
-/// Keys in one answer.
+/// The number of keys in one page of the final read.
 const PAGE: u32 = 200;
 
 /// Waits until all sessions have ended, records the whole keyspace, lets the remaining watchers
@@ -58,7 +59,8 @@ async fn still(client: &Client) {
             }
         }
     };
-    // Checkers recognise the remaining sessions by their claims.
+    // A timeout isn't an error here. The checkers report sessions that should have expired, if
+    // those still hold claims.
     drop(tokio::time::timeout(STILL_MAX, waiting).await);
 }
 
@@ -78,7 +80,7 @@ pub async fn whole_keyspace(client: &Client) -> Result<(Vec<Seen>, u64), String>
     Err(format!("the keyspace can't be read at the end: {last}"))
 }
 
-/// All keys at one revision, page by page.
+/// Reads all keys at one revision, page by page.
 async fn all(client: &Client) -> Result<(Vec<Seen>, u64), Error> {
     let kv = client.kv();
     let mut page = kv.get_with(GetOptions::prefix("").limit(PAGE)).await?;

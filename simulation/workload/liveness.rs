@@ -34,7 +34,7 @@ pub async fn liveness_at(testbed: &Testbed, core: &[u64], bound: Duration) {
         }));
     }
     for trial in under_way {
-        // It fails only if it panics, which ends the world.
+        // The task fails only if it panics, which ends the world.
         drop(trial.await);
     }
 }
@@ -80,8 +80,8 @@ impl Trials {
                     Ok(()) => return,
                     Err(error) => last = error.to_string(),
                 }
-                // A pending change of members may remove the server only now. It then needn't
-                // serve.
+                // A pending change of members may have removed the server meanwhile. A removed
+                // server needn't serve.
                 if self.testbed.is_retired(self.server) {
                     return;
                 }

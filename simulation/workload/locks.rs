@@ -15,7 +15,7 @@ use crate::{
     testbed,
 };
 
-/// The name of a lock, from 0.
+/// Returns the name of the lock with this number, from 0.
 pub(super) fn name(number: usize) -> String {
     format!("l/{number}")
 }
@@ -37,7 +37,8 @@ impl Wanted {
     }
 }
 
-/// A worker that takes locks, often several in one session, which it then ends.
+/// A worker that takes locks. It often takes several in a row with one session, and then ends the
+/// session.
 pub(super) async fn locker(mut worker: Worker) {
     while !worker.stopped() {
         if worker.chance(0.15) {
@@ -55,7 +56,8 @@ pub(super) async fn locker(mut worker: Worker) {
     }
 }
 
-/// Several turns within one session. False if the last of them abandoned it.
+/// Takes and leaves several locks with one session. Returns false if the last turn abandoned the
+/// session.
 async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
     for _ in 0..worker.below(20) + 1 {
         if worker.stopped() || !session.is_valid() {
@@ -106,7 +108,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
         lock: wanted.lock.clone(),
         mode: wanted.mode,
         session: subject,
-        // The client draws it.
+        // The client picks a random suffix, which the worker doesn't learn.
         suffix: String::new(),
         only_if_free,
     };
@@ -128,10 +130,12 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     };
     let failed = |error: &_| match error {
         ringfence_client::Error::Refused { .. } => ended::repeated(error, attempts.all_answered()),
-        // A claim that was in the queue for a while had an effect, even in an outage.
+        // After other errors, the claim may have been queued for a while. That is an effect, so the
+        // call doesn't count as refused.
         _ => Ended::Unknown,
     };
-    // Only the simulation knows the faults that excuse a late grant.
+    // Record the wait only in the simulation. With real processes, the faults that excuse a late
+    // grant aren't known.
     let awaited = Awaited::Grant { lock: wanted.lock.clone(), session: subject };
     let _waiting = cfg!(madsim).then(|| worker.recorder().wait(worker.me(), None, awaited));
     let wait = worker.call(action, lock.acquire(), token, failed);
@@ -205,14 +209,14 @@ async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
     let action = Action::Release { lock: wanted.lock.clone(), session, token };
     let abandoned = worker.common.weights.abandoned;
     if !worker.stopped() && worker.chance(abandoned * 0.3) && testbed::abandon(guard.session()) {
-        // It goes on believing until its lease runs out.
+        // The holder keeps believing that it owns the lock until its lease runs out.
         while believe(worker, wanted, &guard) && !worker.stopped() {
             let pause = worker.time(5.0, 500.0).min(guard.remaining());
             worker.stop().sleep(pause).await;
         }
         return false;
     } else if worker.chance(0.15) {
-        // The client releases it in the background.
+        // The client releases a dropped guard in the background, so the call's outcome is unknown.
         drop(worker.recorder().call(worker.me(), action));
         drop(guard);
     } else {
@@ -242,8 +246,8 @@ pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
     worker.call(action, kv.txn(txn), conditional, ended::write).await.ok();
 }
 
-/// Writes to the register that the lock protects. The write is in flight for a while, usually
-/// briefly.
+/// Writes to the register that the lock protects. The write is delayed on its way, usually briefly,
+/// so it can arrive after the lock is lost.
 pub(super) async fn write_register(worker: &mut Worker, lock: &str, token: u64) {
     let open = worker.recorder().call(worker.me(), Action::Register { lock: lock.to_owned(), token });
     let way = worker.time(0.1, 1_500.0);

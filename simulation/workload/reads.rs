@@ -35,8 +35,8 @@ pub(super) async fn reader(mut worker: Worker) {
 
 /// The interval at which [`former_reader`] checks for a new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Timeout of one of its reads. A client that is cut off from the former leader must not keep
-/// waiting until that server learns of the change.
+/// The timeout of a read on a former leader. It is short, so that a client that is cut off from
+/// that server doesn't wait until the server has learned of its successor.
 const SOON: Duration = Duration::from_millis(300);
 
 /// A worker that reads on a former leader, while that server may not know of its successor.
@@ -90,7 +90,7 @@ async fn read(worker: &mut Worker, client: &Client, how: Read) {
     drop(done);
 }
 
-/// Reads all keys as of a revision that was newest a while ago.
+/// Reads all keys at a somewhat older revision.
 async fn read_past(worker: &mut Worker, client: &Client) {
     let behind = draw::count(&mut worker.rng, 1, 300);
     let revision = worker.seen().saturating_sub(behind).max(1);
@@ -102,7 +102,7 @@ async fn read_past(worker: &mut Worker, client: &Client) {
     }
 }
 
-/// Reads a key's versions, and records each as a read just before the next one.
+/// Reads a key's versions. Each is recorded as a read at the revision just before the next version.
 async fn read_history(worker: &mut Worker, client: &Client) {
     let key = worker.key();
     let Ok(history) = client.kv().history(&key, 20).await else { return };

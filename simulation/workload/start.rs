@@ -20,12 +20,15 @@ use crate::{
     testbed::{JoinHandle, Testbed},
 };
 
-/// Maximum duration of a call and its follow-up. Workers that still run after it are cancelled.
+/// Maximum time for a worker to finish its last call and clean up. Workers that take longer are
+/// cancelled.
 const END_MAX: Duration = Duration::from_secs(20);
 
-/// Maximum number of these readers, which rarely have work.
+/// Maximum number of workers that read on a server which has just received a snapshot. They rarely
+/// have work.
 const NEWCOMER_READERS_MAX: u64 = 2;
-/// Maximum number of these readers, which rarely have work but poll constantly.
+/// Maximum number of workers that read on a former leader. They rarely have work, but poll
+/// constantly.
 const FORMER_READERS_MAX: u64 = 4;
 
 /// The running workers of all clients.
@@ -107,7 +110,7 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
         all.into_iter().filter(|kind| technique(*kind).is_none_or(|its| testbed.plan().allows(its))).collect();
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
-        // Deal the workers out in turn, so that all clients get similar numbers and kinds.
+        // Distribute the workers round-robin, so that all clients get similar numbers and kinds.
         let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
@@ -118,7 +121,7 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     Workers { common, machines }
 }
 
-/// The kinds of all workers.
+/// Returns the kind of each worker to start.
 fn kinds(weights: &Weights) -> Vec<Kind> {
     let numbered = (weights.writers as f64 * weights.numbered).round() as u64;
     let numbers = [
@@ -174,7 +177,8 @@ fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
 
 #[cfg(madsim)]
 fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    // A full state renumbers the writes behind a refused one, so that their order isn't known.
+    // Leave out ordered writes over connections. When a full state refuses one of them, it
+    // renumbers the later ones, so the checker couldn't know their order.
     kinds.retain(|kind| *kind != Kind::Command(SimulatedKind::Connected));
     kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(SimulatedKind::Moment(kind))));
     kinds
@@ -248,7 +252,7 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
         workers.push(tokio::spawn(counted(common.clone(), kind, worker)));
     }
     for worker in workers {
-        // It fails only if it panics, which ends the world.
+        // The task fails only if it panics, which ends the world.
         drop(worker.await);
     }
 }
@@ -256,9 +260,10 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
 async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
     let _counted = Counted::new(&common.working);
     match kind {
-        // Some watchers stay to the end, and all of them stop promptly by themselves.
+        // Never cancel watchers. Some must stay to the end, and the others stop promptly by
+        // themselves.
         Kind::Watcher => work(kind, worker).await,
-        // These work through the calm period.
+        // These workers keep running through the calm period after the faults.
         #[cfg(madsim)]
         Kind::Command(SimulatedKind::PatientSetLocker | SimulatedKind::Contestant { .. }) => {
             let _enduring = Counted::new(&common.enduring);
@@ -330,7 +335,8 @@ impl Workers {
     pub async fn finish(&mut self) {
         self.common.stop.stop();
         let waiting = async {
-            // Workers that are still watching make no more calls.
+            // Don't wait for the workers that outlast the others, such as watchers that stay to the
+            // end.
             while self.common.working.load(Ordering::Relaxed) > self.common.enduring.load(Ordering::Relaxed) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

@@ -1,4 +1,4 @@
-//! Checks that each voter serves another system's protocol once the faults are over.
+//! Checks that each voter serves ZooKeeper's or Redis' protocol once the faults are over.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(super) const MACHINE: ClientId = 1;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Repeats `attempt` at each voter until it returns true, and records whether that took less than
-/// `bound`. Does nothing if faults have broken off the upgrade to the protocol's feature level.
+/// `bound`. Does nothing if faults interrupted the upgrade to the feature level that the protocol
+/// needs.
 pub(super) async fn serve_at_each_voter<F>(world: &World, what: &str, bound: Duration, attempt: fn(World, Server) -> F)
 where
     F: Future<Output = bool> + Send + 'static,

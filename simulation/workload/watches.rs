@@ -15,7 +15,7 @@ use crate::history::{OpenWatch, Seen, Told, Version};
 
 pub(super) async fn watcher(mut worker: Worker) {
     let mut resume: Option<WatchPlan> = None;
-    // After this many watches, the worker opens one that stays.
+    // After this many watches, the worker opens one that stays open until the world ends.
     let mut before_the_last = worker.chance(0.4).then(|| draw::count(&mut worker.rng, 1, 6));
     while !worker.stopped() {
         let wish = match resume.take() {
@@ -26,7 +26,7 @@ pub(super) async fn watcher(mut worker: Worker) {
         before_the_last = before_the_last.map(|number| number.saturating_sub(1));
         let slow_ms = if worker.chance(0.25) { worker.time(10.0, 15_000.0).as_millis() as f64 } else { 0.0 };
         let next = watch(&mut worker, &wish, enduring, slow_ms).await;
-        // Resume the dropped watch where it was.
+        // Usually resume the dropped watch at the revision where it stopped.
         if next > 0 && worker.chance(0.7) {
             resume = Some(WatchPlan { from: next, snapshot: false, ..wish });
         }
@@ -122,7 +122,7 @@ async fn to_the_end(worker: &Worker, reading: &mut Reading) {
             reading.open.stayed_to_the_end();
             return;
         }
-        // The last revision becomes known later, so poll for it.
+        // The final revision is known only later, so time out regularly to check for it.
         let next = tokio::time::timeout(Duration::from_millis(500), reading.next());
         if let Some(Ok(false)) | None = common.over.or(next).await {
             return;
@@ -134,7 +134,7 @@ async fn to_the_end(worker: &Worker, reading: &mut Reading) {
 struct Reading {
     watcher: Watcher,
     open: OpenWatch,
-    /// The parts of a snapshot so far.
+    /// The keys of the snapshot's parts that have arrived so far.
     snapshot: Vec<Seen>,
 }
 

@@ -1,5 +1,5 @@
-//! The amount of each kind of work, drawn from the seed. Some worlds crowd at one lock, and others
-//! have no locks at all.
+//! The amount of each kind of work, drawn from the seed. In some worlds many workers contend for
+//! one lock, and others have no locks at all.
 
 use rand::{Rng, RngExt};
 
@@ -9,7 +9,7 @@ use super::draw::{count, log_uniform};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Sharing {
     Exclusive,
-    /// Readers and writers, with this share of readers.
+    /// A read-write lock, where this fraction of the claims are readers.
     Readers(f64),
     /// A semaphore with this many permits.
     Permits(u32),
@@ -30,7 +30,7 @@ pub struct Weights {
     /// The number of elections.
     pub elections: u64,
     pub observers: u64,
-    /// Workers that open sessions with keys of their own, and let them die.
+    /// Workers that open sessions with keys of their own, and let those sessions end.
     pub mortals: u64,
     pub writers: u64,
     pub readers: u64,
@@ -40,11 +40,11 @@ pub struct Weights {
     pub describers: u64,
     /// Workers that compact the history.
     pub compactors: u64,
-    /// Share of the writers that write within sessions, so that retries are recognised.
+    /// The fraction of writers that write within sessions, so that the cluster recognizes retries.
     pub numbered: f64,
-    /// Share of the waits that are given up.
+    /// The fraction of waits that are given up.
     pub cancelled: f64,
-    /// Share of the locks and sessions that are abandoned.
+    /// The fraction of locks and sessions that are abandoned to expire.
     pub abandoned: f64,
     /// Longest TTL, in milliseconds.
     pub ttl_ms_max: f64,
@@ -62,7 +62,7 @@ pub struct Commands {
     pub transactors: u64,
     /// Workers that take locks by transactions.
     pub claimers: u64,
-    /// Workers that write over connections, in order.
+    /// Workers that send ordered writes over sessions that are attached to connections.
     pub connected: u64,
     /// Workers whose writes depend on rules that another worker changes.
     pub ruled: u64,
@@ -72,7 +72,7 @@ pub struct Commands {
     pub raw_watchers: u64,
     /// Workers that take backups.
     pub archivists: u64,
-    /// Workers that take locks and lead by plain calls, of etcd's API and of ours.
+    /// Workers that take locks and win elections by raw gRPC calls, to etcd's API and to ours.
     pub contenders: u64,
     /// Workers that list and describe locks, sessions and members.
     pub lookers: u64,
@@ -113,8 +113,8 @@ impl Weights {
         weights
     }
 
-    /// Adds the kinds of work that rare moments need. Changes of the rules stay as drawn: they wake
-    /// every waiter, which would hide a lost wake-up.
+    /// Adds the kinds of work that rare moments need. It adds no changes of the access rules,
+    /// because those wake every waiter, which would hide a lost wake-up.
     #[must_use]
     pub fn with_every_kind(mut self) -> Self {
         let commands = &mut self.commands;
@@ -127,8 +127,9 @@ impl Weights {
         self
     }
 
-    /// Adjusts the work beside Redis clients. Those don't log in, so no worker enforces rules. If
-    /// they are `alone`, the log is idle whenever they rest.
+    /// Adjusts the other work for a world with Redis clients. Those don't log in, so no worker may
+    /// enforce access rules. With `alone`, there is no other work, and the log is idle whenever the
+    /// Redis clients rest.
     #[must_use]
     pub fn beside_redis(self, alone: bool) -> Self {
         if !alone {
@@ -150,8 +151,9 @@ impl Weights {
         }
     }
 
-    /// Adjusts the work beside sets. Single claims and etcd's clients share at least three locks
-    /// with them, and keep the queues short enough for sets to be granted often.
+    /// Adjusts the other work for a world with sets of locks. Single claims and etcd's clients
+    /// share at least three locks with the sets. The queues are kept short, so that sets are
+    /// granted often.
     #[must_use]
     pub fn beside_sets(mut self) -> Self {
         self.locks.resize(self.locks.len().max(3), Sharing::Exclusive);
@@ -190,7 +192,7 @@ impl Weights {
     /// Returns a worker's usual pause between two calls.
     #[must_use]
     pub fn pause_ms(&self) -> f64 {
-        // Watchers and observers call hardly ever.
+        // Don't count watchers and observers, which make hardly any calls.
         let calling = self.workers().saturating_sub(self.watchers + self.observers + self.commands.raw_watchers).max(1);
         calling as f64 * 1000.0 / self.calls_per_second
     }
@@ -212,7 +214,7 @@ impl Commands {
     }
 }
 
-/// Draws a count between the bounds with this probability, and otherwise returns 0.
+/// With this probability, draws a count between the bounds. Otherwise returns 0.
 fn some(rng: &mut impl Rng, probability: f64, low: u64, high: u64) -> u64 {
     let number = count(rng, low, high);
     if rng.random_bool(probability) { number } else { 0 }
@@ -237,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_kind_is_there_in_some_worlds_and_missing_in_others() {
+    fn every_kind_of_work_is_enabled_in_some_worlds_and_disabled_in_others() {
         let drawn: Vec<Weights> = (0..200).map(|seed| Weights::draw(&mut SmallRng::seed_from_u64(seed))).collect();
         let kinds: [fn(&Weights) -> u64; 8] = [
             |weights| weights.lockers,

@@ -26,18 +26,19 @@ pub(super) struct Common {
     pub(super) weights: Weights,
     pub(super) stop: Stop,
     pub(super) registers: Registers,
-    /// Counts the values, so that each is unique.
+    /// A counter that makes each written value unique.
     values: AtomicU64,
-    /// The last revision, up to which enduring watchers keep reading. 0 until all activity has
-    /// stopped.
+    /// The final revision, up to which the watchers that stay to the end must read. It is 0 until
+    /// all activity has stopped.
     pub(super) last_revision: AtomicU64,
     /// The number of running workers.
     pub(super) working: AtomicU64,
-    /// The number of those that outlast the others: some watchers, sets and candidates.
+    /// The number of running workers that outlast the others: some watchers, callers for sets, and
+    /// candidates.
     pub(super) enduring: AtomicU64,
     /// Cancels workers that should have stopped long ago.
     pub(super) cut: Stop,
-    /// Signals that enduring watchers must end.
+    /// Signals that the watchers that stayed to the end must stop.
     pub(super) over: Stop,
     /// Signals that access rules are enforced.
     #[cfg(madsim)]
@@ -77,7 +78,7 @@ impl Common {
 pub(super) struct ClientState {
     pub(super) me: ClientId,
     pub(super) client: Client,
-    /// Clients that were given only one server.
+    /// Clients that were each given only one server, by that server's id.
     pinned: Mutex<BTreeMap<u64, Client>>,
     /// The newest revision that this client has seen.
     seen: AtomicU64,
@@ -187,7 +188,7 @@ impl Worker {
             return;
         }
         let usual = self.common.weights.pause_ms();
-        // The mean of this draw is about the usual pause.
+        // These bounds give a mean close to the usual pause.
         let pause = self.time(usual / 8.0, usual * 3.0);
         self.stop().sleep(pause).await;
     }
@@ -244,15 +245,16 @@ impl Worker {
         Some(session)
     }
 
-    /// Ends a session: closes it, or drops it, or lets it die.
+    /// Ends a session: closes it, drops it, or abandons it to expire.
     pub(super) async fn end_session(&mut self, session: Session) {
         let id = session.id();
         let action = Action::CloseSession { session: id };
         let abandoned = self.common.weights.abandoned;
         if self.chance(abandoned) && !self.stopped() && testbed::abandon(&session) {
-            // The session will expire.
+            // The session is abandoned, and will expire.
         } else if self.chance(0.2) {
-            // The client closes it in the background.
+            // The client closes a dropped session in the background, so the call's outcome is
+            // unknown.
             drop(self.recorder().call(self.me(), action));
             drop(session);
         } else {
@@ -270,8 +272,8 @@ impl Worker {
     }
 }
 
-/// Tracks whether all attempts of the calls about a subject (a session or a token; 0: none) have
-/// been answered since the tracking began.
+/// Tracks whether the client got an answer to every attempt since this value was created. It covers
+/// the calls about one subject: a session, a token, or 0 for calls that have neither.
 pub(super) struct Attempts {
     subject: u64,
     before: u64,

@@ -7,8 +7,8 @@ use ringfence_probes::hooks::Transit;
 use super::{Disturbance, Machine, Trouble, World, state::Inner};
 
 impl World {
-    /// Starts this trouble on the connections of a server's clients, for `permille` of a thousand
-    /// segments.
+    /// Starts a fault on the connections between a server and its clients. It strikes `permille` of
+    /// every thousand TCP segments.
     pub fn disturb(&self, server: u64, trouble: Trouble, permille: u32) -> Disturbance {
         let share = f64::from(permille.min(1000)) / 1000.0;
         let disturbance = Disturbance { server, trouble, share, struck: Arc::default() };
@@ -26,11 +26,11 @@ impl World {
 }
 
 impl Inner {
-    /// Decides the fate of a segment.
+    /// Decides whether and when a TCP segment arrives.
     pub(super) fn transit(&mut self, (from, to): (Machine, Machine)) -> Transit {
         let off =
             |machine| matches!(machine, Machine::Server(id) if self.servers.get(&id).is_some_and(|server| server.off));
-        // A machine without power doesn't say that its connections have ended.
+        // A machine without power sends no reset, so its connections stall.
         if off(from) || off(to) { Transit::Stalls } else { self.net.transit(from, to) }
     }
 }

@@ -12,7 +12,8 @@ const LINES_MAX: usize = 6;
 
 /// Lists the differences between two servers' states, one on each line.
 pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
-    // A planted mistake in writing snapshots must not hide itself here.
+    // Disable the planted mistake meanwhile. The comparison uses the snapshot code, so a mistake in
+    // that code would hide its own effect.
     let made = Bug::ALL.iter().copied().find(|bug| bugs::on(*bug));
     bugs::switch(None);
     let (here, there) = (parts(state), parts(other_state));
@@ -96,7 +97,8 @@ fn parts(state: &State) -> BTreeMap<String, String> {
                 add(part, if claim.granted_wall_ms > 0 { "owns it" } else { "waits" }.to_owned());
             }
             Record::Trailer(_) => {}
-            // This also compares kinds of records that the core adds later.
+            // Compare all other records by their debug output, including kinds that the core adds
+            // later.
             other => add(format!("{other:?}"), "there".to_owned()),
         }
     }

@@ -23,8 +23,8 @@ pub enum Unanswered {
 }
 
 impl World {
-    /// Runs `question` on a server, for the client on whose machine this is called. Cancel safe: a
-    /// request that was sent continues.
+    /// Sends `question` from the calling client's machine to a server, and runs it there. Cancel
+    /// safe: a request that was sent continues.
     ///
     /// # Errors
     /// No answer arrived.
@@ -58,7 +58,7 @@ impl World {
         Some((self.shared.handle.get_node(node)?, service))
     }
 
-    /// Registers a server that has begun to serve.
+    /// Saves the handles of a server that has started, so that the world can call and inspect it.
     pub(super) fn register_serving(&self, id: u64, server: &Server, level: u32) {
         let mut inner = self.inner();
         if let Some(machine) = inner.servers.get_mut(&id) {

@@ -1,4 +1,5 @@
-//! Holds the network's active faults, and draws the fate of each message and TCP segment.
+//! Holds the network's active faults, and draws the fate of each message and TCP segment: whether
+//! it arrives, and when.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,54 +20,54 @@ const LATENCY_US: std::ops::Range<u64> = 1_000..10_000;
 /// Connections break this many times less often than messages get lost, since a break affects many
 /// calls.
 const RARER: f64 = 4.0;
-/// Longer than any client waits for a hanging connection.
+/// The delay of a segment that hangs. It exceeds every client's timeout.
 const HANGS: Duration = Duration::from_secs(60);
 
 /// The probability of each fault of a message. Other messages arrive normally.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Odds {
-    /// It arrives late, up to [`Odds::late_max`].
+    /// The message arrives late, by up to [`Odds::late_max`].
     pub delay: f64,
-    /// It arrives twice, the second time late.
+    /// The message arrives twice, the second time late.
     pub twice: f64,
-    /// It never arrives, and the sender learns that.
+    /// The message never arrives, and the sender gets an error.
     pub lose: f64,
-    /// Its answer never arrives.
+    /// The message arrives, but its answer doesn't.
     pub lose_answer: f64,
-    /// It never arrives, and the sender waits to its deadline.
+    /// The message never arrives, and the sender waits until its deadline.
     pub hang: f64,
     /// The longest delay.
     pub late_max: Duration,
 }
 
-/// The fault probabilities that apply to messages in general.
+/// The current fault probabilities of all messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct MessageFaults {
-    /// Between servers.
+    /// For messages between servers.
     pub servers: Odds,
-    /// From clients to servers.
+    /// For messages from clients to servers.
     pub clients: Odds,
 }
 
 /// A fault of connections.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Trouble {
-    /// They break between two messages.
+    /// Connections break between two messages.
     Breaks,
-    /// They break inside of a message.
+    /// Connections break in the middle of a message.
     Tears,
-    /// They stall for at most this long.
+    /// Connections stall for at most this long.
     Stalls(Duration),
 }
 
-/// A fault that affects a share of the traffic between a server and its clients, until it is
-/// dropped.
+/// A fault that affects a share of the traffic between a server and its clients, until
+/// `World::calm` ends it.
 #[derive(Clone, Debug)]
 pub struct Disturbance {
     pub(super) server: u64,
     pub(super) trouble: Trouble,
     pub(super) share: f64,
-    /// The number of times that it struck.
+    /// The number of times that the fault has struck.
     pub(super) struck: Arc<AtomicU64>,
 }
 
@@ -79,7 +80,7 @@ pub(super) struct Net {
     pub(super) syncs: BTreeMap<u64, Duration>,
     /// Each server's delay before it applies committed entries.
     pub(super) applies: BTreeMap<u64, Duration>,
-    /// Each server's delay in learning that a read is confirmed.
+    /// Each server's delay in learning that a quorum has confirmed a linearizable read.
     pub(super) confirmations: BTreeMap<u64, Duration>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The active faults of connections.
@@ -119,8 +120,8 @@ impl Net {
     /// Draws a message's fate.
     pub(super) fn fate(&mut self, from: Machine, message: Message) -> Fate {
         let to = Machine::Server(message.to);
-        // A new call over a cut link fails at once in madsim, whereas a real one gets no answer.
-        // Messages on an open stream stall in madsim, as on a TCP connection.
+        // Let a call over a cut link go unanswered, as a real one would; in madsim it would fail at
+        // once. Streams need no help: madsim stalls their messages, as TCP does.
         if !matches!(message.kind, "stream" | "snapshot") {
             if self.cut.contains(&(from, to)) {
                 return Fate::Hang;
@@ -130,7 +131,8 @@ impl Net {
             }
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
-        // Between members, only Raft's own messages tolerate duplicates. TCP creates none.
+        // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages
+        // are required to tolerate them.
         let fate = match self.draw(&odds) {
             Fate::Twice(late) if !matches!(message.kind, "vote" | "append") => Fate::Delay(late),
             fate => fate,

@@ -8,10 +8,11 @@ use ringfence_core::{State, query::Memory};
 /// Number of entries for which the first replica's state is kept. A replica that is further behind
 /// gets a snapshot, or is compared by hashes alone.
 const STATES_MAX: usize = 1000;
-/// Once states differ, all later ones do.
+/// Maximum number of differences to record. Once two states differ, all later ones do too.
 const DIFFERENCES_MAX: u32 = 3;
 
-/// The states that replicas had first after the latest entries. They share most of their structure.
+/// For each recent index, the first server that reached it, and its state. Keeping them is cheap,
+/// since the states share most of their memory.
 #[derive(Default)]
 pub(super) struct FirstStates {
     by_index: BTreeMap<u64, (u64, State)>,

@@ -10,7 +10,8 @@ use ringfence_server::server::Server;
 use super::World;
 use crate::history::Health;
 
-/// The checker `agreement` allows for this interval.
+/// The interval at which readiness and alarms are sampled. The bound of the checker `agreement`
+/// includes it.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 impl World {

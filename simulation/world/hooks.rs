@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{history, techniques::Technique};
 
-/// Room for one or two events.
+/// The size of the parts in which a watch sends a revision: enough for one or two events.
 const PART_BYTES: usize = 220;
-/// Long enough for a fault to strike between two parts.
+/// The pause between two parts, long enough for a fault to strike in it.
 const PART_GAP: Duration = Duration::from_millis(2);
 
 /// Holds the world weakly, so that the hooks don't keep it alive.
@@ -127,14 +127,15 @@ impl hooks::World for WorldHooks {
 }
 
 impl World {
-    /// Reports a client's event as one of the leader, if there is a leader.
+    /// Reports a client's event as if it had happened on the leader, so that a fault can strike
+    /// there. Does nothing without a leader.
     pub(crate) fn emit_on_leader(&self, happening: Happening) {
         if let Some(leader) = self.leader() {
             self.emit(leader, happening);
         }
     }
 
-    /// Reports an event on a server.
+    /// Counts an event on a server, and sends it to all subscribers.
     pub(crate) fn emit(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
         let mut inner = self.inner();

@@ -120,7 +120,7 @@ impl World {
         inner.servers.get(&leader).filter(|server| server.up).map(|_| leader)
     }
 
-    /// The addresses by which a server is added to the cluster.
+    /// Returns the description, with addresses, by which a server is added to the cluster.
     #[must_use]
     pub fn member(&self, id: u64) -> Member {
         member(id)
@@ -141,7 +141,8 @@ impl World {
                 hit(marks::LEADER_LOST_POWER);
             }
         }
-        // The disk first: destructors of a killed node still run.
+        // Crash the disk before killing the node. The node's destructors still run, and must not be
+        // able to write.
         match kept {
             Kept::Nothing => disk.crash(),
             Kept::Writes(writes) => disk.crash_keeping(writes as usize),
@@ -280,13 +281,15 @@ impl World {
         true
     }
 
-    /// Switches all machines off. Their tasks hold the world, so it couldn't be freed otherwise.
+    /// Switches all machines off. Their tasks hold references to the world, which would otherwise
+    /// never be freed.
     pub async fn end(&self) {
         let machines: Vec<_> = self.inner().machines.values().copied().collect();
         for node in machines {
             self.shared.handle.kill(node);
         }
-        // Tasks of a machine that is off are dropped at their next turn.
+        // Yield briefly, since madsim drops a killed machine's tasks only when they are next
+        // scheduled.
         tokio::time::sleep(Duration::from_millis(1)).await;
         let mut inner = self.inner();
         let servers = std::mem::take(&mut inner.servers);
@@ -436,7 +439,7 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
 }
 
 impl World {
-    /// Handles a process that exited while its machine stays on, so that unsynced writes survive.
+    /// Handles a server process that has exited. Its machine stays on, so unsynced writes survive.
     fn exited(&self, id: u64, failure: Option<String>) {
         info!(server = id, failure, "ended");
         if let Some(why) = &failure {

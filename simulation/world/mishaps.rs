@@ -11,7 +11,7 @@ use super::{Kept, Setup, World, state::ServerMachine};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl World {
-    /// Ends a server's process. Its next life has this configuration.
+    /// Ends a server's process, and sets the configuration for its next start.
     pub fn reconfigure(&self, id: u64, setup: Setup) {
         self.kill(id, Kept::All);
         if let Some(server) = self.inner().servers.get_mut(&id) {
@@ -19,7 +19,8 @@ impl World {
         }
     }
 
-    /// Empties a server's disk. Its next life belongs to the world's cluster.
+    /// Empties a server's disk. At its next start, the server belongs to the world's own cluster
+    /// again.
     pub fn reset(&self, id: u64) {
         self.lose_disk(id);
         self.reconfigure(id, Setup::Member);
@@ -42,7 +43,7 @@ impl World {
     }
 
     /// Empties a server's disk, and makes it found an unreachable cluster. Returns true once that
-    /// cluster has its instance id, and false if the caller `gives_up`.
+    /// cluster has its instance id, and false if `gives_up` returns true first.
     pub async fn found_twin(&self, id: u64, gives_up: impl Fn() -> bool) -> bool {
         self.lose_disk(id);
         self.reconfigure(id, Setup::HiddenTwin);
@@ -60,7 +61,7 @@ impl World {
         false
     }
 
-    /// Empties a server's disk, and has it found a cluster of another name with this state.
+    /// Empties a server's disk, and makes it found a cluster of another name with this state.
     ///
     /// `ringfenced restore` writes real files. Here the state goes straight into the replica, while
     /// the founder still listens for a leader, so it reaches the disk only with the first snapshot.
@@ -93,8 +94,9 @@ impl World {
         self.failure(id).is_some() && self.inner().servers.get(&id).is_some_and(|server| server.damaged)
     }
 
-    /// Judges a server that has started from a damaged disk. Unless it waits for readmission, the
-    /// checkers hold it to all that it has promised.
+    /// Records how a server treats the damaged disk from which it has started. If it waits for
+    /// readmission, the disk counts as lost. Otherwise its log is sampled, and the checkers require
+    /// all its earlier votes and entries.
     pub(super) fn record_accepted_disk(&self, id: u64) {
         let was_damaged = self.inner().servers.get_mut(&id).is_some_and(|server| std::mem::take(&mut server.damaged));
         match was_damaged {
@@ -113,7 +115,8 @@ impl World {
         }
     }
 
-    /// Makes a server put a key of its own with the next entry that it applies.
+    /// Makes a server's state diverge: along with its next entry, the server writes a key that no
+    /// other replica has.
     pub fn misapply(&self, id: u64) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.misapplies = true;

@@ -54,7 +54,7 @@ impl World {
         before.unwrap_or_default() != time
     }
 
-    /// Sets a server's delay in learning that a read is confirmed.
+    /// Sets a server's delay in learning that a quorum has confirmed a linearizable read.
     pub fn confirm_time(&self, id: u64, time: Duration) {
         self.inner().net.confirmations.insert(id, time);
     }
@@ -84,7 +84,7 @@ impl World {
         self.inner().net.cut.len()
     }
 
-    /// Mends all links, and lets all messages arrive.
+    /// Repairs all links, and lets all messages arrive.
     pub fn heal_network(&self) {
         let (cut, slow) = {
             let inner = self.inner();
@@ -100,7 +100,7 @@ impl World {
         self.messages(MessageFaults::default());
     }
 
-    /// Cuts or mends every link between the one side and the other, in both directions.
+    /// Cuts or repairs every link between the two sides, in both directions.
     pub fn links(&self, one_side: &[Machine], other_side: &[Machine], up: bool) {
         for one in one_side {
             for other in other_side {

@@ -20,12 +20,12 @@ use crate::history::{Applied, Entry, Mode, Version};
 /// A session with less time than this is about to expire.
 const NEAR_END_MS: u64 = 300;
 
-/// Follows one replica in one life of its server.
+/// Records the entries that one replica applies, until its server stops.
 pub(super) struct ReplicaObserver {
     pub(super) world: World,
     pub(super) server: u64,
     pub(super) life: u32,
-    /// Weakly, since the replica holds its observers.
+    /// A weak reference, since the replica holds its observers.
     pub(super) replica: Weak<Replica>,
 }
 
@@ -41,7 +41,8 @@ impl ReplicaObserver {
         let first = self.world.inner().states.first(index, server, state);
         if let Some((other, first)) = first {
             let same = first.read(&Stats).unwrap_or_default().hash == hash;
-            // A snapshot carries its writer's hash, even if it omits other parts of the state.
+            // After a snapshot, compare the states even if their hashes are equal. A snapshot
+            // carries its writer's hash, even if a bug has omitted a part of the state.
             let mut what = Vec::new();
             if installed || !same {
                 what = difference::between((server, state), (other, &first));
@@ -64,7 +65,8 @@ impl Observer for ReplicaObserver {
         let effects = effects::take();
         let voters = voters::take();
         if index == 0 && !outcome.replies.is_empty() {
-            // A planted mistake reports an entry before it is applied.
+            // Ignore this report. It comes from a planted mistake, which reports an entry before it
+            // is applied.
             return;
         }
         let state = self.replica.upgrade().map(|replica| replica.state().1).unwrap_or_default();
@@ -157,7 +159,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     }
 }
 
-/// The claim that a transaction made by writing its key.
+/// Returns the claim that a transaction made by creating this key, if the key is a new claim.
 fn claimed_by_put(version: &KeyVersion) -> Option<(String, u64, u64, Mode)> {
     let is_new = version.claim && version.create_revision == version.mod_revision;
     let key = text(&version.key);
@@ -165,7 +167,7 @@ fn claimed_by_put(version: &KeyVersion) -> Option<(String, u64, u64, Mode)> {
     Some((name.to_owned(), version.session?.0, version.mod_revision, Mode::Exclusive))
 }
 
-/// The claim that was made, or asked for again.
+/// Returns the claim that a reply reports, whether it is new or was requested again.
 fn claimed(reply: &Reply) -> Option<(String, u64, u64, Mode)> {
     let Reply::Claimed(claim) = reply else { return None };
     let mode = match claim.mode {

@@ -11,15 +11,15 @@ use crate::techniques::Technique;
 pub struct Plan {
     /// The number of founders. Their ids count from 1.
     pub servers: u8,
-    /// The feature level that they support at first.
+    /// The feature level that the founders support at first.
     pub level: u32,
     /// Machines for clients, numbered from 1.
     pub clients: u8,
     /// The seed of the world's own generators.
     pub seed: u64,
-    /// Entries between snapshots.
+    /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
-    /// Entries kept before a snapshot.
+    /// The number of entries before a snapshot that stay in the log.
     pub keep_entries: u64,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
@@ -29,16 +29,17 @@ pub struct Plan {
     pub election_timeout_ms_max: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_time: Duration,
-    /// Real sled keeps the logs in a system directory instead of on simulated disks. All written
-    /// data survives a kill, and the history doesn't record the disks' contents.
+    /// If true, the logs are in real sled databases in a temporary directory, instead of on
+    /// simulated disks. All written data then survives a kill, and the history doesn't record the
+    /// disks' contents.
     pub real_disks: bool,
-    /// Servers whose version has ZooKeeper's protocol serve it.
+    /// If true, servers serve ZooKeeper's protocol, provided that their version supports it.
     pub zookeeper: bool,
-    /// Servers whose version has Redis' protocol serve it.
+    /// If true, servers serve Redis' protocol, provided that their version supports it.
     pub redis: bool,
-    /// Workers take sets of locks, campaign with priorities, and hang under `max_hold`.
+    /// If true, workers take sets of locks, campaign with priorities, and hang under `max_hold`.
     pub sets: bool,
-    /// Workers bring rare moments about, and watches get each revision in small parts.
+    /// If true, workers cause rare moments, and watches get each revision in small parts.
     pub moments: bool,
     /// A technique to leave out.
     pub without: Option<Technique>,

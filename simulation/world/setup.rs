@@ -4,7 +4,7 @@ use ringfence_server::config::Settings;
 
 use super::addresses::{address, member};
 
-/// No client or member connects to these ports.
+/// Ports that no client or member knows. A server that listens on them is unreachable.
 const UNKNOWN_CLIENT_PORT: u16 = 7701;
 const UNKNOWN_PEER_PORT: u16 = 7711;
 /// The name of a cluster that was restored from a backup.
@@ -13,19 +13,21 @@ pub(super) const RESTORED: &str = "restored";
 /// The configuration with which a server starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Setup {
-    /// It belongs to the world's cluster.
+    /// The server belongs to the world's cluster.
     #[default]
     Member,
-    /// It is the only founder of an unreachable cluster of the same name.
+    /// The server is the only founder of a second cluster with the same name. No member or client
+    /// can reach it.
     HiddenTwin,
-    /// The same, but the first cluster's members reach it.
+    /// The server runs a second cluster with the same name, at the peer address that the first
+    /// cluster's members know.
     Twin {
-        /// The first cluster's clients reach it too.
+        /// True if the first cluster's clients reach the server too.
         serves_clients: bool,
     },
-    /// It belongs to a cluster of another name, which was restored from a backup.
+    /// The server belongs to a cluster of another name, which was restored from a backup.
     Restored {
-        /// It joins that cluster, and isn't its first member.
+        /// True if the server joins that cluster, and false if it is the first member.
         joins: bool,
     },
 }

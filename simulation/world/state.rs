@@ -20,7 +20,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Plan, Setup, client, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
 use crate::history::{Machine, Recorder, Time};
 
-/// Maximum drift of a clock. Leases allow for a hundredth of the TTL, shared by two clocks.
+/// Maximum drift of a clock within the guarantees, in parts per million. Leases allow two clocks to
+/// differ by 1 %, so each may drift by half of that.
 pub const DRIFT_ALLOWANCE_PPM: u64 = 5_000;
 
 /// A handle to one simulated cluster with its clients. Clones share the same state.
@@ -69,25 +70,25 @@ pub(super) struct ServerMachine {
     pub(super) join: bool,
     /// Asks the running server to stop gracefully.
     pub(super) stop: Option<oneshot::Sender<oneshot::Sender<()>>>,
-    /// The error with which its last life ended, if any.
+    /// The error with which the server last exited, if any.
     pub(super) failure: Option<String>,
-    /// Its disk failed or was full in this life.
+    /// True if the disk has failed or been full since the last start, so that the server may exit.
     pub(super) excused: bool,
-    /// A record of its log is corrupt.
+    /// True if a record of the log is corrupt.
     pub(super) rotten: bool,
-    /// A part of its files is deleted, and no life has started from the rest.
+    /// True if some of the files were deleted, and the server hasn't started successfully since.
     pub(super) damaged: bool,
-    /// It applies its next entry wrongly.
+    /// True if the server is to apply its next entry wrongly.
     pub(super) misapplies: bool,
-    /// The configuration of its next life.
+    /// The configuration for the next start.
     pub(super) setup: Setup,
-    /// The newest feature level that its next life understands.
+    /// The newest feature level that the server supports from its next start on.
     pub(super) level: u32,
-    /// Its service, once it serves.
+    /// The server's service, while it serves.
     pub(super) service: Option<Service>,
-    /// Its Raft node, once it serves.
+    /// The server's Raft node, while it serves.
     pub(super) node: Option<Node>,
-    /// Its replica, once it serves.
+    /// The server's replica, while it serves.
     pub(super) replica: Option<Arc<Replica>>,
 }
 
@@ -110,7 +111,7 @@ impl Drift {
 }
 
 thread_local! {
-    /// The machines of this thread's world, by their nodes.
+    /// The machines of this thread's world, by their madsim node ids.
     static MACHINES: RefCell<BTreeMap<NodeId, Machine>> = const { RefCell::new(BTreeMap::new()) };
 }
 
@@ -153,7 +154,8 @@ impl World {
     pub(super) fn add_machine(&self, machine: Machine, name: String, ip: Ipv4Addr) -> NodeId {
         let node = self.shared.handle.create_node().name(name).ip(ip.into()).build().id();
         let mut inner = self.inner();
-        // Each clock starts at another reading, so that code can't compare clocks.
+        // Each clock starts at a different reading, which exposes code that compares the clocks of
+        // two machines.
         let begin = Drift { ppm: 0, since: self.recorder().now(), local: clock_begins(self.shared.plan.seed, machine) };
         inner.drift.insert(machine, begin);
         inner.machines.insert(machine, node);
@@ -178,7 +180,8 @@ impl World {
         (1..=u32::from(self.shared.plan.clients)).collect()
     }
 
-    /// Returns true if clients on this machine use links besides gRPC. Most do.
+    /// Returns true if clients on this machine may use links, our own transport, in addition to
+    /// gRPC. Two thirds of the machines do.
     #[must_use]
     pub fn has_links(&self, machine: Machine) -> bool {
         !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
@@ -208,8 +211,8 @@ impl World {
         self.inner().happened.clone()
     }
 
-    /// Lets a machine's clock run faster (or slower) from now on, by parts per million of true
-    /// time.
+    /// Sets the drift of a machine's clock from now on, in parts per million of true time. A
+    /// negative value slows the clock.
     pub fn drift(&self, machine: Machine, ppm: i64) {
         self.recorder().drift(ppm.unsigned_abs(), ppm.unsigned_abs() <= DRIFT_ALLOWANCE_PPM);
         let now = self.recorder().now();
@@ -227,7 +230,7 @@ impl World {
         client(servers, deadline)
     }
 
-    /// Runs something on a client's machine.
+    /// Spawns `work` on a client's machine.
     ///
     /// # Panics
     /// If there is no such machine.
@@ -256,7 +259,7 @@ impl World {
         self.spawn_on_client(machine, work).await.map_err(|error| error.to_string())?
     }
 
-    /// Lets the state grow by at most `spare_bytes` bytes from its present size. `None` lifts the limit.
+    /// Lets the state grow by at most `spare_bytes` from its present size. `None` lifts the limit.
     pub fn bound_state(&self, spare_bytes: Option<u64>) {
         let mut inner = self.inner();
         inner.state_bytes_max = spare_bytes.map(|spare_bytes| inner.states.newest_bytes() + spare_bytes);

@@ -1,5 +1,6 @@
 //! A holder with `max_hold` is interrupted at its limit, and not before. It sends no renewal after
-//! the limit, so the checker `leases` bounds the time until a hung holder's lock is free.
+//! the limit. A hung holder's lock is therefore freed when its session expires, which the checker
+//! `leases` verifies.
 
 use crate::{
     checkers::{
@@ -39,8 +40,8 @@ mod tests {
 
     const MS: Time = 1_000_000;
 
-    /// The log grants a lock at 100 ms. Its holder learns of that at 150 ms, and has a limit of 1
-    /// s.
+    /// Builds a history in which the log grants a lock at 100 ms. The holder learns of the grant at
+    /// 150 ms, and has a limit of 1 s.
     fn held(valid_ms: u64, interrupted_ms: u64, renewed_ms: u64) -> History {
         let mut history = calls(vec![]);
         log(&mut history, vec![(100 * MS, claims("l", 7, 1, Mode::Exclusive, true))]);
@@ -54,7 +55,8 @@ mod tests {
     #[test]
     fn a_holder_must_stop_at_its_limit() {
         accepts(check, &held(1_149, 1_150, 1_149));
-        // The holder was paused.
+        // A late interruption is fine if the guard wasn't valid after the limit: the holder was
+        // paused.
         accepts(check, &held(500, 5_000, 500));
         rejects(check, &held(1_000, 1_050, 900), "interrupted early");
         rejects(check, &held(1_200, 1_250, 900), "still valid");

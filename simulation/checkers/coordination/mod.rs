@@ -1,4 +1,4 @@
-//! The promises of sets of locks, priorities and maximum hold times.
+//! Checkers for sets of locks, priorities and maximum hold times.
 
 pub(super) mod max_hold;
 pub(super) mod priorities;

@@ -1,4 +1,5 @@
-//! If all candidates have priorities and yield, the best one leads after the faults end, and stays.
+//! If all candidates have priorities and yield to better ones, the best candidate leads after the
+//! faults end, and keeps its leadership.
 
 use crate::{
     checkers::{Findings, facts::Facts},
@@ -6,7 +7,7 @@ use crate::{
 };
 
 const SECOND: Time = 1_000_000_000;
-/// The last part of the calm period, throughout which the best candidate must lead.
+/// The best candidate must lead throughout this final part of the calm period after the faults.
 const STAYS_FOR: Time = 10 * SECOND;
 /// A leader checks its leadership at least this often.
 const SAMPLE_GAP_MAX: Time = SECOND;
@@ -36,7 +37,8 @@ mod tests {
         history::{History, coordination::Leading},
     };
 
-    /// Priorities 1 and 2 campaign for 30 s. `leader` gives each second's priority and token.
+    /// Builds a history in which candidates with priorities 1 and 2 campaign for 30 s. `leader`
+    /// returns the leader's priority and token for each second.
     fn led(leader: fn(u64) -> Option<(u16, u64)>) -> History {
         let mut history = calls(vec![]);
         let leading = |second| leader(second).map(|(priority, token)| Leading { at: second * SECOND, priority, token });

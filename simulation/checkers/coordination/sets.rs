@@ -11,7 +11,8 @@ use crate::{
     history::{Time, coordination::SetCall},
 };
 
-/// Maximum wait of a set in the calm period. The claims of crashed clients must expire first.
+/// Maximum time for which a set may wait after the faults. It is long, because the claims of
+/// crashed clients must expire first.
 const WAIT_MAX: Time = 20_000_000_000;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -48,7 +49,7 @@ fn check_grant(facts: &Facts<'_>, set: &SetCall, answered: Time) -> Result<(), &
         last_granted = last_granted.max(claim.granted.ok_or("one was never granted")?);
         first_ended = first_ended.min(claim.ended.unwrap_or(u64::MAX));
     }
-    // One entry can grant a claim, and then end it.
+    // Equal indexes are allowed, since one entry can grant a claim and then end it.
     if first_ended < last_granted || facts.shown_at(last_granted) > answered {
         return Err("they didn't own their locks at once before the answer");
     }
@@ -68,7 +69,7 @@ mod tests {
         SetCall { client: 1, start, end, locks, tokens: tokens.to_vec(), is_left_waiting: false }
     }
 
-    /// One entry in which `a` is granted token 1, and `b` is claimed with this token.
+    /// Builds one entry that grants lock `a` with token 1, and claims lock `b` with `token`.
     fn both(token: u64, granted: bool) -> Entry {
         let (mut entry, second) =
             (claims("a", 7, 1, Mode::Exclusive, true), claims("b", 7, token, Mode::Exclusive, granted));
@@ -78,7 +79,8 @@ mod tests {
         entry
     }
 
-    /// These entries, one at each multiple of 10, and a set that gets these tokens at 35.
+    /// Builds a history that applies these entries at the times 10, 20 and so on. A call for a set
+    /// receives `tokens` at time 35.
     fn granted(entries: Vec<Entry>, tokens: &[u64]) -> History {
         let mut history = calls(vec![]);
         log(&mut history, (1..).map(|n| n * 10).zip(entries).collect());

@@ -1,5 +1,6 @@
-//! One bad process opens no breaker for the others. After the faults, every breaker is closed, and
-//! every caller knows exactly the living instances: one in each process.
+//! The failures of one process don't open the circuit breakers of the others. After the faults,
+//! every breaker is closed, and every caller knows exactly the live instances, of which each
+//! process has one.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The promises of the patterns. These checkers read the log and the observations of processes.
+//! Checkers for the patterns. They read the log, and the observations that the processes recorded.
 
 pub(super) mod breaker;
 pub(super) mod once;

@@ -1,4 +1,5 @@
-//! A run succeeds once, nobody begins it again, and after the faults a new run succeeds.
+//! A run of the pattern `once` succeeds once, and no process starts it again afterwards. After the
+//! faults, a new run succeeds.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,8 @@ mod tests {
     use super::*;
     use crate::{checkers::hand::*, history::History};
 
-    /// The mark has these values, from moment 10 on, one every 10.
+    /// Builds a history in which the key that records the run's state takes these values, at the
+    /// times 10, 20 and so on.
     fn marked(values: &[Option<&str>], notes: Vec<(u64, u64, Note)>) -> History {
         let mut history = noted(notes);
         let entries = (1..).zip(values).map(|(nth, value)| (nth * 10, changes(&[version(nth, "r~once", *value)])));

@@ -1,4 +1,4 @@
-//! In any period, the fleet makes at most rate × time calls, plus those of one second. After the
+//! In any period, all processes together make at most rate × (period + 1 s) calls. After the
 //! faults, every process can call again.
 
 use crate::{
@@ -12,7 +12,8 @@ use crate::{
 const SECOND: u64 = 1_000_000_000;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    // Of all periods that end now, this one is furthest above the rate.
+    // The start and the number of calls of the worst period: of all periods that end now, the one
+    // that exceeds the rate by most.
     let (mut since, mut calls) = (0, 0);
     for Noted { at, process, note, .. } in &facts.history.patterns {
         match note {

@@ -1,4 +1,5 @@
-//! A run's steps take effect once and in order, then their undos in reverse, and every run ends.
+//! The steps of a saga's run take effect once and in order, then their undos in reverse, and every
+//! run ends.
 //!
 //! A run is recorded before its first effect, and only the owner of its share records progress.
 //! Each step adds its token to the run's data, so the log shows which owner wrote a record.
@@ -20,7 +21,7 @@ struct Run<'a> {
     recorded: Option<Time>,
     /// The number of steps whose results are recorded.
     results: usize,
-    /// The time of its end, and true if it was done rather than undone.
+    /// The time at which the run ended, and true if it completed rather than being undone.
     ended: Option<(Time, bool)>,
     effects: Vec<(Time, &'a StepCall)>,
 }
@@ -109,7 +110,8 @@ mod tests {
         history::{History, Mode},
     };
 
-    /// A run that is recorded at 10 and ends at 50. Steps count from 1, and undos are negative.
+    /// Builds a history with a run that is recorded at time 10 and ends at 50. In `effects`, steps
+    /// count from 1, and a negative number undoes that step.
     fn run(from: Time, effects: &[isize], outcome: &str, token: u64) -> History {
         let call = |step: isize| StepCall {
             run: "a".into(),

@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_spread_is_rejected() {
+    fn an_incomplete_or_uneven_spread_is_rejected() {
         let end = |all: [&[u32]; 2]| noted(all.map(|own| (9, 1, Note::FinalShares { count: 3, shares: own.into() })));
         accepts(check, &end([&[0, 2], &[1]]));
         rejects(check, &end([&[0], &[1]]), "single owner");

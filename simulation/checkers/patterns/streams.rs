@@ -80,7 +80,8 @@ mod tests {
     use super::*;
     use crate::{checkers::hand::*, history::History};
 
-    /// The data 0 stands for a deletion.
+    /// Builds a history that stores these events, each a key with its data. The data 0 stands for a
+    /// deletion.
     fn stored(events: &[(&str, u64)]) -> History {
         let mut history = noted([(9, 1, Note::Appended { stream: "in".into(), version: 1, data: 7 })]);
         let entries = (1..).zip(events).map(|(at, (key, data))| {

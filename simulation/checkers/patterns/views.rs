@@ -1,5 +1,5 @@
-//! A view equals the state at its revision, and never goes back. Values that aren't numbers are
-//! absent from it.
+//! A view equals the state at its revision, and never goes back. The view omits values that aren't
+//! numbers.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ mod tests {
     use crate::checkers::hand::*;
 
     #[test]
-    fn wrong_contents_and_steps_back_are_rejected() {
+    fn wrong_contents_and_older_revisions_are_rejected() {
         let viewed = |looks: &[(u64, u64, Option<u64>)]| {
             let mut history = noted(looks.iter().map(|&(revision, awaited, value)| {
                 let values = value.map(|value| ("a".to_owned(), value)).into_iter().collect();

@@ -1,6 +1,6 @@
-//! A Redis key never expires before its TTL has passed since the command that set it was sent. It
-//! expires in the first entry at or after its end, and within the bound of `leases`, less the
-//! renewal window.
+//! A Redis key never expires before its TTL has passed, counted from when the client sent the
+//! command that set the TTL. It expires in the first entry at or after its expiry time. The upper
+//! bound in true time is that of the checker `leases`, minus the renewal window.
 
 use super::replay::{Change, Replay};
 use crate::checkers::{

@@ -1,10 +1,11 @@
 //! Redis commands are linearizable in the order of the log. Each change of a key is its expiry, or
-//! the effect of its own call. Each reply fits the key at some moment during its call. A command
-//! that reads the clock gets the time of an entry that was applied during the call.
+//! the effect of a call that explains no other change. Each reply fits the key at some moment
+//! during its call. A command that reads the clock gets the time of an entry that was applied
+//! during the call.
 //!
 //! Several calls can explain one change, so the checker pairs them by bipartite matching. One
-//! matching must cover all changes, and one all acknowledged writes. By the theorem of Mendelsohn
-//! and Dulmage, a single matching then covers both.
+//! matching must cover all changes, and another must cover all acknowledged writes. By the theorem
+//! of Mendelsohn and Dulmage, a single matching then covers both.
 
 use std::collections::BTreeMap;
 

@@ -33,7 +33,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
     }
     for Subscription { client, server, from, messages } in &facts.history.redis.subscriptions {
-        // The first message may be older than the reply.
+        // The first message may have been published before the reply to `SUBSCRIBE`.
         let due = published.partition_point(|(at, _)| at <= from);
         let first = messages.first().and_then(|(_, message)| positions.get(message.as_str()));
         let expected =

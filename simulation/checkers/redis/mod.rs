@@ -1,5 +1,5 @@
-//! The promises of Redis' protocol. These checkers compare the clients' calls with the log's
-//! changes of their keys.
+//! Checkers for Redis' protocol. They compare the clients' calls with the changes of their keys in
+//! the log.
 
 pub(super) mod expiry;
 pub(super) mod linearizable;

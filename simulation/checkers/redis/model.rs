@@ -7,9 +7,9 @@ use crate::history::redis::{Command, KEY_OUTLASTS_MS, Reply, Stored, Value};
 /// The state's clock at the two moments that matter to a command.
 #[derive(Clone, Copy)]
 pub(super) struct Clock {
-    /// The reading that `TIME` or `PTTL` used.
+    /// The clock's value when `TIME` or `PTTL` read it.
     pub read_ms: u64,
-    /// The reading at the command's log entry, from which a new TTL counts.
+    /// The clock's value at the command's log entry. A new TTL counts from here.
     pub applied_ms: u64,
 }
 
@@ -59,7 +59,7 @@ pub(super) fn run(command: &Command, key: Option<&Stored>, clock: Clock) -> (Rep
     }
 }
 
-/// Infers the time that a command has read, from its reply or else from the key that it left.
+/// Infers the time that a command has read, from its reply or else from the key's resulting value.
 /// Returns `None` if the command doesn't read the clock in this state.
 pub(super) fn clock_read(
     command: &Command,

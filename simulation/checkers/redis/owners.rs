@@ -1,6 +1,6 @@
 //! No two holders of a Redis lock believe at the same time that they have it.
 //!
-//! The promise needs clocks that drift by less than the allowance.
+//! The guarantee needs clocks that drift by less than the allowance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.history.clocks_within_allowance {
         return;
     }
-    // A holder believes without a break, so it overlaps any other that believes in between.
+    // A holder's belief is continuous. So two holders overlap if one records a belief between two
+    // beliefs of the other.
     let mut last: BTreeMap<&str, &Belief> = BTreeMap::new();
     let mut holders = BTreeSet::new();
     for belief in &facts.history.redis.beliefs {

@@ -22,11 +22,11 @@ pub(super) struct Point {
 
 /// One change of one key.
 pub(super) struct Change<'a> {
-    /// The position of its entry in [`Replay::log`].
+    /// The position of the change's entry in [`Replay::log`].
     pub position: usize,
     pub before: Option<&'a Stored>,
     pub after: Option<&'a Stored>,
-    /// True if it deleted a key whose time was over.
+    /// True if the change deleted an expired key.
     pub is_expiry: bool,
 }
 
@@ -67,7 +67,8 @@ impl<'a> Replay<'a> {
             && self.fits(call, (change.before, change.after), window.start..change.position + 1, change.position)
     }
 
-    /// Returns true if the call's reply is right for a state in its window, which it leaves alone.
+    /// Returns true if the call can be explained as a read: some state during the call gives its
+    /// reply, and stays unchanged.
     pub fn is_read(&self, call: &Call) -> bool {
         let window = self.window(call);
         if let (Command::Exec { from, .. }, Outcome::Replied(Reply::Aborted)) = (&call.command, &call.outcome) {
@@ -96,8 +97,9 @@ impl<'a> Replay<'a> {
         format!("{clocks}; the key was {first:?}{}", changes.collect::<String>())
     }
 
-    /// Returns true if the call turns one state into the other at this position. It may read only
-    /// the clocks of the `fresh` entries, since older ones can be behind by any time.
+    /// Returns true if the call turns the first state into the second at this position of the log.
+    /// A time that the call has read must be the clock of one of the `fresh` entries, since older
+    /// entries can be arbitrarily far behind.
     fn fits(
         &self,
         call: &Call,
@@ -123,7 +125,7 @@ impl<'a> Replay<'a> {
             && self.is_as_watched(call, states.0)
     }
 
-    /// Returns true unless the call is an `EXEC` whose `WATCH` can't have seen this state.
+    /// Returns false only for an `EXEC` whose `WATCH` can't have seen the key in this state.
     fn is_as_watched(&self, call: &Call, key: Option<&Stored>) -> bool {
         let Command::Exec { from, until, .. } = call.command else { return true };
         let watched = self.between(from, until);

@@ -12,8 +12,8 @@ use crate::{
 const MS: Time = 1_000_000;
 const KEY: &str = "sim:k";
 
-/// A log with an entry every 100 ms for 10 s, whose clock is true time. The key takes these states
-/// at these times in milliseconds.
+/// Builds a history with an entry every 100 ms for 10 s, in which the state's clock equals true
+/// time. The key takes these states at these times, in milliseconds.
 fn history(states: &[(u64, Option<Stored>)], sent: Vec<Call>) -> History {
     let mut history = History { end: 10_000 * MS, ..calls(Vec::new()) };
     let entry = |index: u64| (index * 100 * MS, Entry { clock_ms: Some(index * 100), ..Entry::default() });
@@ -45,7 +45,8 @@ fn set(holder: &str, outcome: Outcome) -> Call {
     call(90, 110, Command::Set { holder: holder.into(), ttl_ms: 5_000, only_if_absent: true }, outcome)
 }
 
-/// Holder `a` sets the key at 100 ms until 5100 ms. These states and calls follow.
+/// Builds a history in which holder `a` sets the key at 100 ms, to expire at 5100 ms. The given
+/// states and calls follow.
 fn held(states: &[(u64, Option<Stored>)], mut later: Vec<Call>) -> History {
     later.insert(0, set("a", Outcome::Replied(Reply::Text("OK".into()))));
     history(&[&[(100, text("a", 5_100, 1))], states].concat(), later)
@@ -80,7 +81,7 @@ fn a_change_explains_only_one_write_and_a_write_only_one_change() {
         |start_ms| call(start_ms, start_ms, Command::Enter { holder: "a".into(), ttl_ms: 900 }, Outcome::Unknown);
     let twice = [(100, numbered("a", 1, 1_000)), (200, numbered("a", 2, 1_100))];
     rejects(linearizable::check, &history(&twice, vec![enter(50)]), "no call explains");
-    // The first call that fits the first change is the only one that fits the second.
+    // Both calls fit the first change, but only one fits the second. A greedy matching would fail.
     let acknowledged = Call { end: 150 * MS, outcome: Outcome::Replied(Reply::Nil), ..enter(60) };
     accepts(linearizable::check, &history(&twice, vec![enter(50), acknowledged]));
 }
@@ -158,7 +159,8 @@ fn overlapping_beliefs_are_rejected() {
     accepts(owners::check, &History { clocks_within_allowance: false, ..believed(&["a", "b", "a"]) });
 }
 
-/// The messages `a`, `b` and `c` are published at 100, 200 and 300 ms. A client subscribes at 150.
+/// Builds a history in which the messages `a`, `b` and `c` are published at 100, 200 and 300 ms. A
+/// client subscribes at 150 ms.
 fn subscribed(received: &[&str], sent: Vec<Call>) -> History {
     let mut history = history(&[], sent);
     for (index, message) in (1..).zip(["[a]", "[b]", "[c]"]) {

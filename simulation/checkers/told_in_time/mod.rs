@@ -1,7 +1,8 @@
-//! A waiter learns of its grant within a bounded time, and an observer of each new leader or value.
+//! A waiter learns of its grant within a bounded time. So does an observer of each new leader or
+//! value.
 //!
-//! The bounds hold while faults continue. A wait is excused only by faults of the caller's machine,
-//! of its links, or of the one server that it insists on.
+//! The bounds hold even during faults. A late notification is excused only by a fault of the
+//! caller's machine, of its links, or of its server if it uses only one.
 
 #[cfg(test)]
 mod tests;
@@ -16,11 +17,13 @@ use super::{
 use crate::history::{Action, Applied, Awaited, Changed, History, Machine, Observed, Server, Time, Wait};
 
 const SECOND: Time = 1_000_000_000;
-/// From the moment at which a server applies a change until its caller has the message.
+/// Maximum time from a server applying a change until its caller is notified.
 const NOTICE_MAX: Time = SECOND / 2;
-/// A member may wait for a leader, and then for the reply to the claim, before the wait begins.
+/// Maximum time from a call until its member starts to wait for the grant. The member may first
+/// have to wait for a leader, and then for the reply to the claim.
 const CLAIM_MAX: Time = 11 * SECOND;
-/// Our client checks its member every 4 s for 1.5 s, and then has to find a better one.
+/// Maximum time for our client to move to a working member. It checks its member every 4 s with a
+/// timeout of 1.5 s, and then has to find another.
 const MOVE_MAX: Time = 10 * SECOND;
 
 /// The entries that each server applied, in order of time.
@@ -49,8 +52,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns when the caller should have known that its claim was granted or gone, if it still waited
-/// then.
+/// Returns the time by which the caller should have learned that its claim was granted or gone, if
+/// the caller was still waiting then.
 fn late_grant(
     facts: &Facts<'_>,
     weather: &Weather,
@@ -75,10 +78,11 @@ fn late_grant(
     (due < wait.until).then(|| (due, what()))
 }
 
-/// Returns the claim that the caller waited for, after the entry that decided it and its token.
+/// Finds the claim that the caller waited for. Returns the index of the entry that granted or ended
+/// it, its token, and the claim.
 ///
 /// A late request of an earlier call can give the session a second claim during the wait. If the
-/// caller's answer doesn't say which one is its own, the claim that was decided last counts.
+/// caller's answer doesn't say which claim is its own, the claim that was decided last counts.
 fn awaited_claim<'f, 'a>(
     facts: &'f Facts<'a>,
     wait: &Wait,
@@ -98,7 +102,8 @@ fn awaited_claim<'f, 'a>(
     decided.collect::<Option<Vec<_>>>()?.into_iter().max_by_key(|(index, ..)| *index)
 }
 
-/// Returns the first moment at which the observer's last view was outdated for too long.
+/// Returns the first time at which the observer's view of the leader had been outdated for longer
+/// than allowed.
 fn late_leader(
     facts: &Facts<'_>,
     wait: &Wait,
@@ -134,12 +139,14 @@ fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
         };
         (*at, !broken.is_empty())
     });
-    // Plain calls to one server don't go through the faults of messages and connections.
+    // Faults of messages and connections don't affect raw gRPC calls to one server, so they are no
+    // excuse there.
     let trouble = history.client_trouble.iter().copied().filter(|_| server.is_none());
     is_ever_on(conditions, wait.from, due) || is_ever_on(trouble, wait.from, due)
 }
 
-/// Returns true if a switch with these changes is on at some time in the interval.
+/// Returns true if a flag is set at any time in the interval. `changes` lists the times at which it
+/// was set or cleared.
 fn is_ever_on(changes: impl Iterator<Item = (Time, bool)>, from: Time, to: Time) -> bool {
     let mut is_on = false;
     for (at, next) in changes.take_while(|(at, _)| *at <= to) {

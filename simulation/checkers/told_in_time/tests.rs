@@ -1,8 +1,8 @@
 use super::{super::hand::*, SECOND, check};
 use crate::history::*;
 
-/// Session 2 waits from second 1 until this second. Its claim is granted in second 12, and the
-/// cluster applies an entry each second.
+/// Builds a history in which session 2 waits from second 1 until the second `until`. Its claim is
+/// granted in second 12, and the cluster applies an entry each second.
 fn granted(server: Option<Server>, until: u64) -> History {
     let entry = |second| match second {
         1 => claims("l", 1, 1, Mode::Exclusive, true),
@@ -23,12 +23,12 @@ fn with(conditions: &[(u64, Condition)], history: History) -> History {
 }
 
 #[test]
-fn a_grant_that_is_told_late_is_rejected() {
+fn a_late_notification_of_a_grant_is_rejected() {
     accepts(check, &granted(Some(1), 12));
     rejects(check, &granted(Some(1), 13), "wasn't told");
     accepts(check, &granted(None, 22));
     rejects(check, &granted(None, 23), "wasn't told");
-    // This server never applies the grant.
+    // The caller's only server never applies the grant, so no notification is due.
     accepts(check, &granted(Some(2), 30));
 }
 
@@ -46,7 +46,7 @@ fn a_second_claim_of_the_session_is_not_taken_for_the_callers() {
     };
     accepts(check, &with_second_claim(22, true));
     rejects(check, &with_second_claim(23, true), "token 2 was granted");
-    // While claim 3 waits, only the caller's answer shows that it waited for the other one.
+    // If claim 3 stays in the queue, only the caller's answer shows that it waited for claim 2.
     accepts(check, &with_second_claim(23, false));
     let calls = vec![call(1, SECOND, 23 * SECOND, acquire("l", Mode::Exclusive, 2), token(2))];
     rejects(check, &History { calls, ..with_second_claim(23, false) }, "token 2 was granted");
@@ -70,7 +70,7 @@ fn a_client_that_moves_is_not_excused_by_a_dead_server() {
 }
 
 #[test]
-fn a_new_value_that_is_told_late_is_rejected() {
+fn a_late_notification_of_a_new_value_is_rejected() {
     let told_at = |at| {
         let view = |at, value: &str, revision| {
             let (election, value) = ("e".into(), value.into());

@@ -1,7 +1,8 @@
-//! A transaction follows its comparisons, takes effect in one revision, and reports exactly that.
-//! Keys expire at their ends.
+//! A transaction obeys its comparisons, takes effect in one revision, and reports exactly its
+//! effects. Keys expire on time.
 //!
-//! The checker repeats each transaction on a plain map ([`model`]) with the state before it.
+//! The checker replays each transaction on a plain map ([`model`]), starting from the state before
+//! the transaction.
 
 mod ends;
 mod model;
@@ -77,7 +78,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             model.level = level;
         }
         model.ends.clock_ms = facts.history.entries.get(&index).and_then(|entry| entry.clock_ms).unwrap_or_default();
-        // A later transaction can keep an old value, so only a value's first appearance counts.
+        // Identify an unanswered transaction by a value that it wrote. Only the value's first
+        // appearance counts, since a later write can keep the old value.
         let new = written.values().flatten().filter_map(|version| by_value.remove(text(&version.value)));
         let unanswered = new.collect::<Vec<_>>().first().copied();
         let txn_call = made.remove(&revision).or(unanswered);

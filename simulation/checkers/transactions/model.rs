@@ -30,7 +30,8 @@ pub(super) fn plain(version: &KeyVersion) -> KeyVersion {
     KeyVersion { wall_ms: 0, ..version.clone() }
 }
 
-/// Runs a transaction, and compares the result with the log and the reply. Returns the new ends.
+/// Runs a transaction on the model, and compares the result with the log and the reply. Returns the
+/// keys' new expiry times.
 pub(super) fn follow(
     before: &Model,
     txn: &Txn,
@@ -207,7 +208,7 @@ fn holds(Model { keys, ends, .. }: &Model, compare: &Compare) -> bool {
         Target::End(end_ms) => relates(*relation, &ends.get(&version.key).unwrap_or(0), end_ms),
         Target::Clock(clock_ms) => relates(*relation, &ends.clock_ms, clock_ms),
         Target::Session(id) => relates(*relation, &version.session.map_or(0, |id| id.0), id),
-        // The checker `fenced_register` judges these comparisons.
+        // The checker `fenced_register` verifies these comparisons.
         Target::Holds(_) => false,
     })
 }
@@ -261,8 +262,8 @@ fn range(keys: &Keys, asked: &Range, answer: &RangeAnswer, level: u32) -> Result
         due
     };
     let answered: Vec<KeyVersion> = answer.keys.iter().map(plain).collect();
-    // Reads list equal entries by ascending keys. In a transaction that went through the log, a
-    // descending range lists them by descending keys, up to feature level 2.
+    // Keys that tie in the sort field come in ascending order of their names. Up to feature level
+    // 2, a descending range in a logged transaction may list them in descending order instead.
     let expected = due(asked.descending && asked.sort == Sort::Key);
     let is_due = answered == expected || (level < LEVEL_TREE && answered == due(asked.descending));
     if (answer.count, answer.more) == (count, more) && is_due {

@@ -24,8 +24,8 @@ fn entry(versions: &[KeyVersion]) -> Entry {
     Entry { changes: changes.collect(), versions: versions.to_vec(), ..Entry::default() }
 }
 
-/// Revision 1 writes `a` and `b`. The transaction follows, and revision 2 has the versions
-/// `second`.
+/// Builds a history in which revision 1 writes `a` and `b`. Then the transaction runs, and revision
+/// 2 has the versions `second`.
 fn asked(txn: Txn, ended: Ended, second: &[KeyVersion]) -> History {
     let mut history = calls(vec![call(1, 15, 25, Action::Txn { txn }, ended)]);
     let first = [kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1)];
@@ -45,7 +45,8 @@ fn reply(succeeded: bool, revision: u64, results: Vec<OpReply>) -> TxnReply {
     TxnReply { succeeded, revision, results }
 }
 
-/// If `a` is `x`, writes `a`, and in a transaction of its own `b` if `a` is still `x`.
+/// Builds a transaction that writes `a` if `a` is `x`. A nested transaction then writes `b` under
+/// the same comparison.
 fn nested() -> Txn {
     let is_x = || vec![Compare::new("a".into(), Relation::Equal, Target::Value("x".into()))];
     let inner = Txn { compare: is_x(), then: vec![put("b", "w")], otherwise: vec![put("b", "never")] };
@@ -102,7 +103,7 @@ fn a_range_in_a_transaction_sees_its_writes_in_the_order_that_it_asks_for() {
 }
 
 #[test]
-fn equal_entries_of_a_descending_range_stand_in_the_order_of_their_keys() {
+fn ties_in_a_descending_range_are_ordered_by_key() {
     let select = Select::Span(Span::Prefix(Bytes::new()));
     let range = Range { sort: Sort::Version, descending: true, ..Range::new(select) };
     let txn = || Txn { then: vec![Op::Range(range.clone())], ..Txn::default() };
@@ -118,7 +119,7 @@ fn equal_entries_of_a_descending_range_stand_in_the_order_of_their_keys() {
 }
 
 #[test]
-fn a_path_has_its_children_once_and_nothing_deeper() {
+fn a_path_lists_each_child_once_and_nothing_deeper() {
     let txn = || Txn { then: vec![Op::Range(Range::new(Select::Children("p".into())))], ..Txn::default() };
     let written = [kept("p/a", "x", 2, 2, 1), kept("p/b/c", "y", 2, 2, 1), kept("p/b/d", "z", 2, 2, 1)];
     let path = KeyVersion { key: "p/b".into(), ..KeyVersion::default() };
@@ -144,7 +145,7 @@ fn a_transaction_without_writes_is_checked_at_its_revision() {
 }
 
 #[test]
-fn a_key_must_expire_at_its_end() {
+fn a_key_must_expire_on_time() {
     let at = |clock_ms, entry| (clock_ms, Entry { clock_ms: Some(clock_ms), ..entry });
     let followed_by = |next| {
         let expiring = Op::Put(Put { end: PutEnd::AfterMs(50), ..Put::new("a", "x") });

@@ -1,4 +1,4 @@
-//! The promises of ZooKeeper's protocol. These checkers compare the clients' messages with the log.
+//! Checkers for ZooKeeper's protocol. They compare the clients' messages with the log.
 
 mod calls;
 pub(super) mod lock;

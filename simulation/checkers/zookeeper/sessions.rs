@@ -1,8 +1,8 @@
-//! A session lasts one timeout after its client's last message, and its server renews it no later
-//! than a third of the timeout after that message.
+//! A session lasts one timeout after its client's last message. Its server renews it no later than
+//! a third of the timeout after that message.
 //!
 //! Both bounds need a cluster without faults. Under faults, a session still lasts a whole timeout
-//! after a handshake that was answered, and two thirds of it after a ping that was.
+//! after an answered handshake, and two thirds of the timeout after an answered ping.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,19 @@ use crate::{
 };
 
 const MS: Time = 1_000_000;
-/// A renewal's wait for its window, and its way into the log.
+/// Maximum time for a renewal to be batched, proposed and applied.
 const RENEWAL_MAX: Time = 1_000 * MS;
 /// The members need up to this long to work together again after a repair or a change of voters.
 const RECOVERY_MAX: Time = 5_000 * MS;
-/// With slower links and disks than this, a server may give a renewal up.
+/// If faults delay messages and syncs by more than this, a server may give up on a renewal.
 const DELAY_MAX: Time = 100 * MS;
 
 /// A message of a client.
 struct Sent {
     at: Time,
     answered: Option<Time>,
-    /// The part of the timeout, in thirds, that an answer promises whatever fails.
+    /// For how many thirds of the timeout an answer to this message keeps the session alive, even
+    /// under faults.
     thirds: u64,
 }
 
@@ -42,7 +43,7 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (index, entry) in &facts.history.entries {
         let at = facts.shown_at(*index);
         for (id, (timeout, sent)) in entry.expired.iter().filter_map(|id| sessions.get_key_value(id)) {
-            // Clocks may run half a percent fast.
+            // Shorten the timeout by 1 %, since clocks may run fast.
             let lives = |thirds| timeout * thirds / 3 * 99 / 100;
             let is_early = |sent: &&Sent| {
                 let is_owed = || is_calm(facts, &weather, sent.at, sent.at + timeout);
@@ -53,7 +54,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         for (id, (timeout, sent)) in entry.renewed.iter().filter_map(|id| sessions.get_key_value(id)) {
-            // A message without an answer may still be on its way.
+            // Skip the check while a message is unanswered: it may reach the server at any time,
+            // and cause a renewal.
             let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
             let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
             if at > heard + timeout / 3 + RENEWAL_MAX && is_calm(facts, &weather, heard, at) {
@@ -66,7 +68,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 fn messages(connection: &Connection) -> Vec<Sent> {
     let greeted = connection.greeted;
-    // The client records a connection when the handshake is answered, before it sends more.
+    // The client sends more only after the handshake is answered. So its first message or ping
+    // bounds the time of that answer.
     let first =
         connection.messages.first().map(|(at, _)| *at).into_iter().chain(connection.pings.first().copied()).min();
     let handshake = Sent { at: greeted, answered: first, thirds: 3 };
@@ -84,7 +87,7 @@ fn is_calm(facts: &Facts<'_>, weather: &Weather, from: Time, to: Time) -> bool {
     for changed in facts.history.conditions.iter().take_while(|changed| changed.at <= to) {
         let (ends, is_broken) = changed.now.subject();
         if ends.iter().all(|end| matches!(end, Machine::Server(_))) {
-            // A repair counts too: the server or link was broken until then.
+            // A recent repair also counts as broken, since the cluster may still be recovering.
             broken.insert(ends, is_broken || changed.at + RECOVERY_MAX >= from);
         }
     }

@@ -4,7 +4,7 @@ use crate::{
     history::{Changed, Condition, Entry, History, Machine, zookeeper::*},
 };
 
-/// Revisions 1 and up.
+/// The key and value that each revision writes, from revision 1 on.
 const LOG: [(&str, Option<&str>); 8] = [
     ("zk/d", Some("v1")),
     ("zk/d/a", Some("v2")),
@@ -16,7 +16,7 @@ const LOG: [(&str, Option<&str>); 8] = [
     ("zk/d/c", None),
 ];
 
-/// One connection, whose client has seen zxid 1.
+/// Builds a history with one connection, whose client has seen zxid 1.
 fn history(messages: &[Message]) -> History {
     let mut history = calls(Vec::new());
     let entries = (1..).zip(LOG).map(|(revision, (key, value))| (revision, changes(&[version(revision, key, value)])));
@@ -25,7 +25,7 @@ fn history(messages: &[Message]) -> History {
     History { zookeeper: vec![Connection { last_zxid: 1, messages, ..Connection::default() }], ..history }
 }
 
-/// The same session on two connections.
+/// Builds a history in which one session uses two connections.
 fn moved(first: &[Message], second: &[Message]) -> History {
     let mut both = history(first);
     both.zookeeper.extend(history(second).zookeeper);
@@ -138,7 +138,8 @@ fn each_counter_of_a_stat_is_compared() {
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Session 7 has a timeout of 6 s. Its client connects in second 1, and pings in second 10.
+/// Builds a history in which session 7 has a timeout of 6 s. Its client connects in second 1, and
+/// pings in second 10.
 fn pinged(second: u64, entry: Entry) -> History {
     let (pings, pongs) = (vec![10 * SECOND], vec![10 * SECOND + 1]);
     let connection =

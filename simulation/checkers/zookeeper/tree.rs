@@ -15,7 +15,7 @@ pub(super) struct Node<'a> {
     pub data: &'a str,
     pub czxid: u64,
     pub mzxid: u64,
-    /// The number of times that its data was set.
+    /// The number of times that the node's data was set.
     version: u64,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Tree<'a> {
     events: Vec<Event<'a>>,
     /// The leader's wall clock at each revision that wrote a key, in milliseconds.
     wall_ms: BTreeMap<u64, u64>,
-    /// The sessions that asked for ephemeral nodes, by the nodes' data.
+    /// The session that requested each ephemeral node, indexed by the node's data.
     owners: BTreeMap<&'a str, u64>,
 }
 
@@ -125,14 +125,15 @@ impl<'a> Tree<'a> {
         self.written.get(data).map_or(&[], Vec::as_slice)
     }
 
-    /// The revision in which a request took effect, if it has data to recognise it by.
+    /// Returns the revision in which a request took effect, if the request writes data that
+    /// identifies it.
     pub fn revision(&self, request: &Request) -> Option<u64> {
         request.changes().iter().filter_map(Change::data).find_map(|data| self.revisions(data).first().copied())
     }
 }
 
-/// Returns the sessions that asked for ephemeral nodes, by the nodes' data. That data never
-/// changes.
+/// Returns the session that requested each ephemeral node, indexed by the node's data. The workload
+/// never changes an ephemeral node's data.
 fn owners(history: &History) -> BTreeMap<&str, u64> {
     let mut owners = BTreeMap::new();
     for connection in &history.zookeeper {

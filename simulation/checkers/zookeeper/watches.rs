@@ -1,5 +1,5 @@
 //! A client gets each event of its watches once, in the order of revisions, and before any reply
-//! that is as new as the change. `setWatches` reports the changes that the client has missed.
+//! whose zxid includes the change. `setWatches` reports the changes that the client has missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,15 +24,17 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Follows a connection up to its first fault.
+/// Checks a connection's messages in order, and returns the first violation.
 fn follow<'a>(facts: &Facts<'_>, tree: &Tree<'a>, connection: &'a Connection) -> Result<(), (Time, String)> {
     let calls: BTreeMap<_, _> = calls::of_connection(connection).into_iter().map(|call| (call.xid, call)).collect();
-    // All future events of the watches set so far. Watches that overlap share an event.
+    // All events that the watches set so far have yet to deliver. Overlapping watches share one
+    // event.
     let mut due = BTreeSet::new();
     for (at, message) in &connection.messages {
         match message {
             Message::Request { xid, request: Request::SetWatches { zxid, watches } } => {
-                // Only the reply says which state the server compared with.
+                // Stop if there is no reply, since only the reply's zxid shows which state the
+                // server compared the watches with.
                 let Some(reply) = calls.get(xid).and_then(|call| call.reply) else { break };
                 for (kind, path) in watches {
                     match missed(tree, *kind, path, *zxid, reply.zxid) {
@@ -69,13 +71,14 @@ fn overtaken(Event { revision, kind, path, .. }: &Event<'_>, by: &Message) -> St
     format!("event {kind:?} {path} of revision {revision} is lost or late: the client got {by}")
 }
 
-/// The events of a watch that is set at a revision.
+/// Returns the events that a watch gets if it is set at this revision.
 fn events<'a>(tree: &Tree<'a>, watch: WatchKind, path: &str, revision: u64) -> Vec<Event<'a>> {
     let events = tree.events(revision, u64::MAX).filter(|event| watch.gets(path, event.kind, event.path));
     events.take(if watch.persists() { usize::MAX } else { 1 }).collect()
 }
 
-/// The event with which `setWatches` ends a watch, by ZooKeeper's rules.
+/// Returns the event that `setWatches` fires at once, by ZooKeeper's rules, because the node
+/// changed after the zxid `seen`.
 fn missed(tree: &Tree<'_>, watch: WatchKind, path: &str, seen: u64, now: u64) -> Option<EventKind> {
     match (watch, tree.node(path, now)) {
         (WatchKind::Persistent | WatchKind::Recursive, _) | (WatchKind::Exists, None) => None,

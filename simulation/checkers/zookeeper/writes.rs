@@ -40,7 +40,8 @@ fn check_write(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64
     let Some(Reply { zxid, answer, .. }) = call.reply else { return Ok(made) };
     let from = last.max(call.seen);
     if *answer == Answer::Done {
-        // A deletion has no data, so the earliest one that fits stands for it.
+        // A deletion has no data that identifies it, so assume the earliest matching deletion in
+        // the log.
         let mut deletions = tree.events(from, zxid).filter(|event| event.kind == EventKind::Deleted);
         let made = match changes {
             [Change::Delete { path }] => deletions.find(|event| event.path == path).map(|event| event.revision),
@@ -51,7 +52,8 @@ fn check_write(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64
     if let Some(made) = made {
         return Err(format!("failed, but done in revision {made}"));
     }
-    // Operators can advance the revision by billions, so only those with changes are tried.
+    // Try only the revisions that changed something, since an operator can advance the revision by
+    // billions.
     let mut revisions = tree.events(from, zxid).map(|event| event.revision).chain((from <= zxid).then_some(from));
     let has_cause = revisions.any(|revision| changes.iter().any(|change| fails(tree, change, answer, revision)));
     if has_cause { Ok(None) } else { Err(format!("no revision from {from} to {zxid} explains the error")) }

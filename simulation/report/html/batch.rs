@@ -14,14 +14,14 @@ const NAMES: f64 = 190.0;
 const NUMBERS: f64 = 80.0;
 /// The distance from one bar to the next.
 const STEP: f64 = 22.0;
-/// Bars of the chart of durations.
+/// The number of bars in the histogram of durations.
 const DURATION_BARS: usize = 40;
 
 /// A segment of a bar: its value, colour and label.
 type Part<'a> = (u64, &'a str, &'a str);
 
-/// Renders the page for a set of seeds. `all_marks` are the required marks, and `options` the
-/// command line's.
+/// Renders the page for a set of seeds. `all_marks` are the required marks, and `options` are the
+/// command-line options of the run.
 #[must_use]
 pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String {
     let figures = &totals.figures;
@@ -100,7 +100,7 @@ fn chart(title: &str, mut bars: Vec<(String, Vec<Part<'_>>)>) -> String {
         return String::new();
     }
     let sum = |parts: &[Part<'_>]| parts.iter().map(|(count, ..)| count).sum::<u64>();
-    // Largest first; those of the same size stay in the order of their names.
+    // Sort the largest bars first. Bars of equal size stay in the order of their names.
     bars.sort_by_key(|(_, parts)| std::cmp::Reverse(sum(parts)));
     let most = bars.iter().map(|(_, parts)| sum(parts)).max().unwrap_or_default().max(1);
     let scale = (WIDTH - NAMES - NUMBERS) / most as f64;

@@ -58,7 +58,7 @@ svg .small { font-size: 10px; } svg .head { font-weight: 600; } svg .on { fill: 
 .key svg { display: inline-block; vertical-align: -2px; margin-right: 5px; }
 ";
 
-/// A whole page.
+/// Wraps a body in a complete HTML page.
 fn page(title: &str, body: &str) -> String {
     let title = escape(title);
     format!(
@@ -68,7 +68,7 @@ fn page(title: &str, body: &str) -> String {
     )
 }
 
-/// Some numbers with their names.
+/// Renders a row of tiles, each with a number and its name.
 fn tiles<'a>(all: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let mut html = "<div class=\"tiles\">\n".to_owned();
     for (name, value) in all {

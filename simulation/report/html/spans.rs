@@ -48,10 +48,10 @@ pub fn lives(history: &History, of: Machine) -> Vec<Span<Activity>> {
 /// A machine's connectivity during an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connected {
-    /// The side of a partition of the servers that it was on, counted from 0; `None` where there is
-    /// only one side, or for a client.
+    /// The side of the servers' partition that the machine was on, from 0. `None` for a client, or
+    /// if the servers weren't partitioned.
     pub side: Option<usize>,
-    /// Its links that were cut, in words.
+    /// Descriptions of the machine's cut links.
     pub cut: Vec<String>,
 }
 
@@ -87,7 +87,7 @@ fn connected(cut: &BTreeSet<(Machine, Machine)>, servers: &[Server], of: Machine
     let mine = cut.iter().filter(|(from, to)| *from == of || *to == of);
     let cut_links = mine.map(|(from, to)| format!("{}→{}", machine(*from), machine(*to))).collect();
     let Machine::Server(id) = of else { return Connected { side: None, cut: cut_links } };
-    // The groups of nodes that links connect in both directions.
+    // Find the sides of the partition: groups of servers that are connected in both directions.
     let linked = |one: Server, other: Server| {
         let (one, other) = (Machine::Server(one), Machine::Server(other));
         !cut.contains(&(one, other)) && !cut.contains(&(other, one))
@@ -160,7 +160,8 @@ pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
     locks
 }
 
-/// Returns the sessions, each with its client and true if it expired.
+/// Returns the sessions' lifetimes, each with the session's id, its client, and a flag that is true
+/// if it expired.
 #[must_use]
 pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     let applied = first_applied(history);

@@ -120,7 +120,7 @@ fn a_bridge_has_one_side_and_some_cuts() {
 }
 
 #[test]
-fn spans_that_overlap_stand_in_rows_of_their_own() {
+fn overlapping_spans_get_separate_rows() {
     let span = |from: Time, until: Time| Span { from: from * SECOND, until: until * SECOND, what: () };
     assert_eq!(rows(&[span(0, 3), span(1, 2), span(2, 4), span(3, 5)]), (vec![0, 1, 1, 0], 2));
 }

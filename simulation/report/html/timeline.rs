@@ -11,11 +11,11 @@ use crate::{
     report::{Figures, SECOND, events::servers, seconds, text::singles, words},
 };
 
-/// Width of the names before the lanes.
+/// The width of the column of names to the left of the lanes.
 const NAMES: u32 = 130;
-/// Width of a simulated second, as long as the whole is not wider than [`WIDTH_MAX`].
+/// The width of one simulated second, unless the picture would then be wider than [`WIDTH_MAX`].
 const SECOND_WIDTH: f64 = 40.0;
-/// Bounds of the width of the picture.
+/// The minimum and maximum width of the picture.
 const WIDTH_MIN: f64 = 1000.0;
 const WIDTH_MAX: f64 = 8000.0;
 /// Height of the axis.
@@ -24,7 +24,8 @@ const AXIS: f64 = 26.0;
 const LANE: f64 = 30.0;
 /// Height of each row of bars in a lane.
 const ROW: f64 = 17.0;
-/// Maximum number of locks, and of watches, so that a browser can open the page.
+/// Maximum number of lanes for locks, and likewise for watches. A browser couldn't open a page with
+/// all of them.
 const LANES_MAX: usize = 60;
 
 /// The lanes drawn so far.
@@ -37,7 +38,7 @@ struct Picture<'a> {
     lanes: String,
 }
 
-/// Renders one seed's page. `command` repeats the seed.
+/// Renders one seed's page. `command` is the command that runs the seed again.
 #[must_use]
 pub fn seed_page(history: &History, seed: u64, verdict: &Verdict, figures: &Figures, command: &str) -> String {
     let mut body = format!("<h1>Seed {seed}</h1>\n");
@@ -105,7 +106,7 @@ impl Picture<'_> {
         seconds(at) * self.scale
     }
 
-    /// Begins a lane; the next one stands under it.
+    /// Starts a lane below the previous one, and returns its vertical position.
     fn lane(&mut self, name: &str, height: f64) -> f64 {
         let y = self.y;
         let short = shortened(name, 19);
@@ -336,7 +337,7 @@ impl Picture<'_> {
     }
 }
 
-/// A client's colour: neighbours are far from each other on the colour circle.
+/// Returns a client's colour. Clients with consecutive numbers get clearly different hues.
 fn colour(client: Option<u32>) -> String {
     client.map_or_else(|| "var(--soft)".to_owned(), |client| format!("hsl({} 55% 45%)", u64::from(client) * 137 % 360))
 }

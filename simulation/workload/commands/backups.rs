@@ -20,7 +20,7 @@ use crate::{
 
 /// The number of revisions that a restored cluster skips.
 const JUMP: u64 = 1_000;
-/// A backup that takes longer is given up.
+/// The timeout of a backup.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 type Failure = Box<dyn std::error::Error>;
@@ -55,7 +55,8 @@ async fn take(client: &Client) -> Result<Vec<u8>, Error> {
     Ok(file)
 }
 
-/// Records a backup's oldest revision and a restore from it, and returns its keys.
+/// Records a read at the backup's oldest revision, and the result of restoring the backup. Returns
+/// the backup's keys.
 fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
     let (header, saved) = ringfence_codec::backup::read(file)?;
     let oldest = saved.read(&Stats)?.compacted;
@@ -110,7 +111,7 @@ fn ttls_ms(state: &State) -> BTreeMap<u64, u64> {
     state.records().map_while(Result::ok).filter_map(ttl_of).collect()
 }
 
-/// Takes a new lock in a restored cluster.
+/// Takes a new lock in a restored state, and returns its token.
 fn first_token(mut state: State) -> Result<u64, Failure> {
     let (session, rules) = (SessionId(1), state.read(&InForce)?.rules);
     let claim = Claim {
@@ -126,7 +127,8 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
     let commands = [Command::OpenSession(OpenSession::new(session, 1_000, "restored")), Command::Claim(claim)];
     let requests = commands.map(|command| Request { by: by.clone(), ..command.into() }).into();
     let reply = state.apply(&Entry { requests, ..Entry::default() }).replies.pop();
-    // These effects aren't those of the world's log.
+    // Discard the effects of this private state, or they would be recorded with the next entry of
+    // the world's log.
     drop(effects::take());
     match reply {
         Some(Ok(Reply::Claimed(claim))) => Ok(claim.token),
@@ -134,7 +136,8 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
     }
 }
 
-/// Lets time pass in a restored cluster until all sessions have ended.
+/// Advances a restored state's clock until all sessions have expired. Returns how long each one
+/// lived.
 fn lives_ms(mut state: State) -> Result<BTreeMap<u64, u64>, Refusal> {
     let (start_ms, mut lives_ms) = (state.read(&Stats)?.clock_ms, BTreeMap::new());
     while let Some(clock_ms) = state.read(&Stats)?.next_deadline_ms {

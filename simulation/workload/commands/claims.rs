@@ -1,5 +1,5 @@
-//! Takes and releases locks by transactions, as clients of other protocols do. A key bound to the
-//! client's lease is its claim, and the oldest key owns the lock.
+//! Takes and releases locks by transactions, as clients of other protocols do. The client's claim
+//! is a key bound to its lease, and the oldest key owns the lock.
 
 use std::time::Duration;
 
@@ -16,15 +16,16 @@ use crate::{
     workload::{locks, worker::Worker},
 };
 
-/// The refusal of a release that finds no claim.
+/// The error kind of a release that finds no claim.
 pub(in crate::workload) const NOT_HELD: &str = "not_held";
 
-/// A worker that takes locks by transactions, some of them within one session.
+/// A worker that takes locks by transactions, several in a row with the same session.
 pub(in crate::workload) async fn claimer(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(session) = worker.open_session().await {
             for _ in 0..worker.below(8) + 1 {
-                // A pending request that may still delete the key would also delete the next claim.
+                // Stop using the session if its claim may still exist. A delayed deletion would
+                // also delete the next claim, which has the same key.
                 if worker.stopped() || !session.is_valid() || !one_turn(&mut worker, &session).await {
                     break;
                 }
@@ -47,7 +48,7 @@ struct Wanted<'a> {
 async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
     let number = worker.common.weights.locks.len();
     let lock = locks::name(worker.below(number));
-    // Go's client omits leading zeros.
+    // Format the key as etcd's Go client does, without leading zeros.
     let wanted = Wanted { key: format!("{lock}/{:x}", session.id()).into(), lock, session };
     let action = Action::Acquire {
         lock: wanted.lock.clone(),
@@ -69,15 +70,15 @@ async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
         }
         Err(ended) => {
             open.end(ended);
-            // The claim may exist.
+            // The failed call may still have created the claim, so try to delete it.
             drop(worker.propose(delete(&wanted)).await);
             false
         }
     }
 }
 
-/// Creates the claim unless it exists, and returns its token. Also reads the owner, as such clients
-/// do.
+/// Creates the claim unless it exists, and returns its token. Also reads the owner, as etcd's
+/// clients do.
 async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> CallResult<u64> {
     let Wanted { lock, key, session } = wanted;
     let below = Select::Span(Span::Prefix(format!("{lock}/").into()));
@@ -98,7 +99,7 @@ async fn join(worker: &mut Worker, wanted: &Wanted<'_>) -> CallResult<u64> {
     }
 }
 
-/// Waits until the claim is an owner; false if that takes too long, or the session ends.
+/// Waits until the claim is an owner. Returns false if that takes too long, or the session ends.
 async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     let until = tokio::time::Instant::now() + worker.time(20.0, 8_000.0);
     let owner = Owner { name: wanted.lock.clone().into(), token };

@@ -1,5 +1,6 @@
-//! Sessions that are attached to a connection, and send numbered writes in groups. Groups arrive
-//! late and twice, and sessions move to other connections while groups are in flight.
+//! Sessions that are attached to a connection, as ZooKeeper's are, and send numbered writes in
+//! groups. Groups arrive late or twice, and sessions move to other connections while groups are in
+//! flight.
 
 use std::time::Duration;
 
@@ -13,18 +14,19 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// Connections last longer than the shortest sessions do.
+/// The minimum TTL of these sessions. With the workload's shortest TTLs, they wouldn't outlast a
+/// connection.
 const TTL_MS_MIN: u64 = 2_000;
 /// The pause between two attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(30);
 
-/// A session, and the connection that it has.
+/// A session, and the connection to which it is attached.
 struct Connected {
     id: SessionId,
     password: Bytes,
     ttl_ms: u64,
     connection: u64,
-    /// Number of the next write.
+    /// The sequence number of the next write.
     next: u64,
 }
 
@@ -80,7 +82,8 @@ async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     lives
 }
 
-/// Moves the session to a new connection, and learns its next number. False if it is over.
+/// Moves the session to a new connection, and learns its next sequence number. Returns false if
+/// five attempts fail.
 async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     for _ in 0..5 {
         let connection = worker.rng.random_range(1..=u64::MAX);
@@ -102,8 +105,8 @@ async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     false
 }
 
-/// Sends a group, and waits for it unless the session moves. Sometimes a second group races the
-/// first, which no protocol does, to test that the state keeps their order.
+/// Sends a group of writes, and waits for it unless the session is about to move. Sometimes a
+/// second group races the first. No protocol does that, but the state must keep their order anyway.
 async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
     let (caller, mut groups) = (worker.new_direct_caller(), Vec::new());
     for _ in 0..if worker.chance(0.3) { 2 } else { 1 } {
@@ -144,7 +147,8 @@ impl Group {
         }
     }
 
-    /// Repeats the group until it has replies. After an error, any of its writes may be done.
+    /// Retries the group until it gets replies. After an error, any of its writes may have taken
+    /// effect.
     async fn send(&self, commands: Vec<Command>) -> Vec<Ended> {
         for attempt in 0..8 {
             let result = |reply| match reply {

@@ -1,4 +1,5 @@
-//! Transactions on keys `d/…` that expire: they set, keep, move, clear and compare ends.
+//! Transactions on the expiring keys `d/…`. They set, keep, change, clear and compare expiry times
+//! ("ends").
 
 use bytes::Bytes;
 use ringfence_core::{Command, Compare, Op, Put, PutEnd, Relation, Reply, SetEnd, Target, Txn};

@@ -27,10 +27,10 @@ use crate::{
     world::{Unanswered, World},
 };
 
-/// The name of any refusal that doesn't come from the state.
+/// The error kind recorded for any refusal that doesn't come from the state machine.
 const UNAVAILABLE: &str = "unavailable";
 
-/// The result of a request: an answer, or how the call ended without one.
+/// The result of a request: the answer, or else the outcome to record for the call.
 type CallResult<T> = Result<T, Ended>;
 
 /// A caller's handle to one server, with its principal and timeout.
@@ -38,7 +38,7 @@ type CallResult<T> = Result<T, Ended>;
 struct DirectCaller {
     world: World,
     server: Server,
-    /// Empty for the anonymous user.
+    /// The calling user; empty for the anonymous user.
     principal: &'static str,
     patience: Duration,
 }
@@ -79,7 +79,7 @@ impl DirectCaller {
         .await
     }
 
-    /// Reads, linearizably.
+    /// Runs a linearizable query.
     async fn read<Q>(&self, query: Q) -> CallResult<Q::Answer>
     where
         Q: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static,
@@ -103,7 +103,7 @@ fn ended(error: &ServiceError) -> Ended {
     }
 }
 
-/// The refusal's kind.
+/// Returns the name of the refusal's variant.
 fn name(refusal: &Refusal) -> String {
     format!("{refusal:?}").split(|letter: char| !letter.is_alphanumeric()).next().unwrap_or_default().to_owned()
 }

@@ -18,10 +18,10 @@ use crate::{
     world,
 };
 
-/// A watch of a stream.
+/// One of the watches on a stream.
 struct Reading {
     open: OpenWatch,
-    /// The parts of a snapshot so far.
+    /// The keys of the snapshot's parts that have arrived so far.
     snapshot: Vec<Seen>,
     over: bool,
 }
@@ -62,7 +62,7 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
         _ => (seen.saturating_sub(draw::count(&mut worker.rng, 1, 300)).max(1), false),
     };
     let wants = [Wants::All, Wants::All, Wants::Puts, Wants::Deletions][worker.below(4)];
-    // A prefix can also be written as a range.
+    // Sometimes express the prefix as a key range, to test that form too.
     let range_end = Span::end_of_prefix(prefix.as_bytes()).filter(|_| worker.chance(0.3));
     let create = WatchCreate {
         watch_id,
@@ -103,7 +103,7 @@ async fn said(
         tokio::time::sleep(after).await;
         WatchRequest { request: Some(request) }
     });
-    // Ending the request stream would end the watches.
+    // Keep the request stream open, since ending it would end the watches.
     let requests = Box::pin(requests.chain(stream::pending()));
     let mut answers = WatchClient::new(channel).watch(requests).await?.into_inner();
     while let Some(WatchResponse { watch_id, response, .. }) = answers.message().await? {
@@ -141,7 +141,8 @@ impl Reading {
     }
 }
 
-/// Records an event's previous version as a read just before the event.
+/// Records an event's previous version as a read at the revision before the event, so that the
+/// checker `reads` verifies it.
 fn before(worker: &Worker, event: &Event) {
     let (Some(kv), Some(prev)) = (&event.kv, &event.prev_kv) else { return };
     let found = seen(prev);

@@ -12,7 +12,7 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// The user whose right to write comes and goes.
+/// The user whose permission to write is granted and revoked again and again.
 pub(super) const WRITER: &str = "writer";
 /// A user who may always write below `x/`.
 pub(super) const INTRUDER: &str = "intruder";
@@ -39,8 +39,8 @@ fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
     )
 }
 
-/// Returns the changes that set up the rules. Each comes with the writer's resulting permission, if
-/// it changes that. A restarted worker repeats them.
+/// Returns the changes that set up the rules. Each comes with the writer's new permission, or
+/// `None` if it doesn't affect that. A restarted worker repeats these changes.
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
     vec![
@@ -79,7 +79,7 @@ pub(in crate::workload) async fn ruler(mut worker: Worker) {
     }
 }
 
-/// A worker whose writes depend on the rules. Some of them are numbered.
+/// A worker whose writes depend on the access rules. Some of its writes are numbered.
 pub(in crate::workload) async fn ruled(mut worker: Worker) {
     let mut session: Option<(Session, u64)> = None;
     while !worker.stopped() {
@@ -93,7 +93,8 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
         let put = Put::new(key.clone(), value.clone());
         let command = Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
-        // The anonymous user opened the session, and may do everything.
+        // A numbered write must come from the anonymous user, who owns the session and may do
+        // everything.
         let caller = match id {
             Some(_) => worker.new_direct_caller(),
             None => DirectCaller { principal: WRITER, ..worker.new_direct_caller() },
@@ -104,7 +105,7 @@ pub(in crate::workload) async fn ruled(mut worker: Worker) {
         };
         let call = worker.recorder().call(worker.me(), action);
         call.end(written(caller.write(command, id).await));
-        // Keep some writes in flight whenever the rules change.
+        // Pause only rarely, so that some writes are in flight whenever the rules change.
         if worker.chance(0.3) {
             worker.pause().await;
         }

@@ -1,5 +1,5 @@
-//! Changes the state as operators and imports do: sets permits, also below the number of owners,
-//! and skips revisions.
+//! Changes the state as operators and imports do. Sets the permits of semaphores, even below the
+//! number of owners, and skips revisions.
 
 use ringfence_core::{Command, Reply};
 
@@ -9,7 +9,8 @@ use crate::{
     workload::{Sharing, ended, locks, worker::Worker},
 };
 
-/// The sizes of the jumps: to the next revision, small ones, an import's, and a huge one.
+/// The numbers of revisions to skip: none (the next revision), a few, as many as an import does,
+/// and a huge number.
 const JUMPS: [u64; 6] = [0, 0, 1, 50, 1_000_000, 1 << 40];
 
 pub(in crate::workload) async fn operator(mut worker: Worker) {
@@ -52,7 +53,7 @@ async fn advance(worker: &mut Worker) {
     call.end(match worker.propose(Command::AdvanceRevision { to }).await {
         Ok(Reply::RevisionAdvanced { revision }) => {
             worker.saw(revision);
-            // The state may have had that revision already.
+            // Don't record a write, since the state may have had that revision already.
             Ended::Ok(Answer::Unchanged { revision })
         }
         Ok(other) => unexpected(other),

@@ -1,5 +1,5 @@
-//! Named users and their sessions: one repeats numbered writes while its right comes and goes, and
-//! another tries to use the first one's session.
+//! Named users and their sessions. One user retries numbered writes while its permission is granted
+//! and revoked. Another tries to use the first user's session.
 
 use std::sync::atomic::Ordering;
 
@@ -16,7 +16,7 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// Long enough for the pause before a repetition.
+/// The session's TTL, which must outlast the pause before a retry.
 const TTL_MS: u64 = 6_000;
 
 fn caller_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
@@ -25,7 +25,8 @@ fn caller_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.
 pub(in crate::workload) async fn repeater(mut worker: Worker) {
-    // Sessions that are opened earlier have no owner.
+    // Wait until the access rules are enforced, since a session that is opened earlier has no
+    // owner.
     worker.stop().or(worker.common.enforced.wait()).await;
     while !worker.stopped() {
         let caller = caller_as(&mut worker, WRITER);
@@ -43,7 +44,8 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
     }
 }
 
-/// Returns true if the session still lives.
+/// Sends the same numbered write twice, and records it as one call. Returns true if the session is
+/// still alive.
 async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let (key, value) = (format!("r/{}", worker.below(KEYS)), worker.value());
     let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });
@@ -55,7 +57,8 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let caller = caller_as(worker, WRITER);
     let renewed = caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
     let lives = renewed.is_ok_and(|ttls| ttls.iter().all(Option::is_some));
-    // A session that lives remembers the first attempt, unless that is still on its way.
+    // A live session remembers the reply to a successful first attempt. So a denied retry proves
+    // that the write had no effect, unless the first attempt may still be in flight.
     let is_final = lives && first != Ended::Unknown && second == Ended::Refused(FORBIDDEN.to_owned());
     call.end(match (first, second) {
         (_, second) if is_final => second,
@@ -65,7 +68,8 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     lives
 }
 
-/// A worker that binds keys to the repeater's session, or numbers writes with it.
+/// A worker that tries to bind keys to the repeater's session, or to number its writes with that
+/// session.
 pub(in crate::workload) async fn intruder(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(200.0, 3_000.0);
@@ -91,7 +95,7 @@ pub(in crate::workload) async fn intruder(mut worker: Worker) {
     }
 }
 
-/// A transaction that does `op`, in either of its lists.
+/// Builds a transaction that runs `op`, in either its success or its failure branch.
 fn choosing(worker: &mut Worker, op: Op) -> Txn {
     if worker.chance(0.5) {
         return Txn { then: vec![op], ..Txn::default() };

@@ -1,4 +1,5 @@
-//! Candidates with priorities, which step back as waiters and yield as leaders.
+//! Candidates with priorities. While they wait, they let better candidates go first. While they
+//! lead, they yield to better ones.
 
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ struct Candidacy<'a> {
     yield_after: Duration,
 }
 
-/// A worker that campaigns among candidates without priorities.
+/// A worker that campaigns with a priority, in elections whose other candidates may have none.
 pub(in crate::workload) async fn ranked_candidate(mut worker: Worker) {
     while !worker.stopped() {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));
@@ -66,7 +67,8 @@ pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
 }
 
 impl Candidacy<'_> {
-    /// Campaigns again and again: with a latch, or with a lock as the Python and Node packages do.
+    /// Campaigns again and again: with a `LeaderLatch`, or with a lock as the Python and Node
+    /// packages do.
     async fn campaign(&self) {
         match self.priority % 2 {
             0 => self.with_latch().await,

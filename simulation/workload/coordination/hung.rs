@@ -16,7 +16,8 @@ use crate::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(15);
-/// The time for which a hung holder keeps its guard after its lease, beyond the bound of leases.
+/// How long a hung holder keeps its guard after its lease has ended. It exceeds the bound within
+/// which the session must expire.
 const HANGS_FOR: Duration = Duration::from_secs(4);
 
 pub(in crate::workload) async fn hung_holder(mut worker: Worker) {
@@ -39,7 +40,8 @@ async fn one_turn(worker: &mut Worker) {
         return;
     }
     hit(marks::HELD_TOO_LONG);
-    // The work has the rest of its lease to stop.
+    // The interrupted holder still owns the lock until its lease ends. It either releases the lock
+    // in that time, or hangs.
     let (hangs, has_lease) = (worker.chance(0.4), || guard.session().is_valid());
     while worker.recorder().belief(worker.me(), &wanted.lock, mode, guard.token(), has_lease) {
         if !hangs && worker.chance(0.3) {
@@ -51,7 +53,7 @@ async fn one_turn(worker: &mut Worker) {
     sleep(HANGS_FOR).await;
 }
 
-/// Records the guard's validity until it reports a loss, and returns that.
+/// Records the guard's validity until the guard reports a loss, and returns the kind of loss.
 async fn work_to_the_limit(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard, limit_ms: u64) -> Loss {
     let (recorder, token) = (worker.recorder().clone(), guard.token());
     let (lock, acquired) = (wanted.lock.clone(), recorder.now());

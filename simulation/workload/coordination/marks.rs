@@ -1,4 +1,5 @@
-//! States that a good set of seeds reaches with sets, priorities and hold limits.
+//! The marks of sets, priorities and hold limits: rare situations that a large set of seeds must
+//! reach.
 
 pub(super) const SET_GRANTED: &str = "set of locks was granted";
 pub(super) const SET_FAILED: &str = "set of locks was refused or given up";

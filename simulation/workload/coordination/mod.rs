@@ -1,8 +1,8 @@
 //! Workers that take sets of locks, campaign with priorities, and hang under `max_hold`.
 //!
-//! They use the same locks and elections as single claims and etcd's clients. Only the election
-//! `p/0` has nothing but ranked candidates. Its candidates and the patient sets keep working
-//! through a calm period after all other workers have stopped.
+//! They use the same locks and elections as single claims and etcd's clients. Only in the election
+//! `p/0` do all candidates have priorities. Those candidates, and the callers that never give up a
+//! set, keep working through a calm period after all other workers have stopped.
 
 mod calm;
 mod candidates;

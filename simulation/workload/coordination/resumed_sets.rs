@@ -1,5 +1,6 @@
-//! A worker that repeats a call for a set of which only one claim is left, as after a former
-//! member's withdrawals. The member must requeue the set. Faults alone rarely leave such a part.
+//! A worker that retries a call for a set of locks when only one of the set's claims is left. That
+//! happens if the caller's previous member has withdrawn the others. The new member must then
+//! requeue the whole set. Faults alone rarely cause this situation.
 
 use bytes::Bytes;
 use ringfence_client::Session;
@@ -33,7 +34,8 @@ async fn one_turn(worker: &mut Worker, session: &Session) {
     let locks: Vec<Wanted> =
         draw(worker).into_iter().map(|wanted| Wanted { mode: Mode::Exclusive, ..wanted }).collect();
     let open = OpenSet::begin(worker, &locks, session.id());
-    // The second lock's claim is older than the first's, so the tokens can't be consecutive.
+    // Claim only the second lock in advance. Its token is then older than the first lock's, so the
+    // tokens can't be consecutive without a requeue.
     let left = Claim {
         name: locks[1].lock.clone().into(),
         session: SessionId(session.id()),

@@ -33,7 +33,8 @@ impl OpenSet {
         Self { set: recorder.push(|history| &mut history.coordination.sets, set), calls: calls.collect() }
     }
 
-    /// Records the answer. Without tokens the set has failed, though its claims may have existed.
+    /// Records the answer. Empty `tokens` mean that the call failed, though its claims may have
+    /// existed for a while.
     pub fn end(self, tokens: &[u64]) {
         hit(if tokens.is_empty() { marks::SET_FAILED } else { marks::SET_GRANTED });
         self.set.update(|set, now| (set.end, set.tokens) = (Some(now), tokens.to_vec()));
@@ -43,7 +44,8 @@ impl OpenSet {
     }
 }
 
-/// A worker that tries, waits for and gives up sets, mostly several in one session.
+/// A worker that tries for sets, waits for them or gives them up, usually several times with one
+/// session.
 pub(in crate::workload) async fn set_locker(mut worker: Worker) {
     while !worker.stopped() {
         let session = if worker.chance(0.7) { worker.open_session().await } else { None };

@@ -14,11 +14,12 @@ const LOCK: &str = "m/0";
 
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(100.0, 1_000.0).await {
-        // The end of a session would also remove a forgotten claim.
+        // Use a long session, since the end of a session would remove a leftover claim and hide the
+        // bug.
         let Some(session) = worker.open_long_session().await else { continue };
         while worker.rests(1_000.0, 4_000.0).await && session.is_valid() {
             worker.common.testbed.emit_on_leader(Happening::LockAsked);
-            // The fault must begin before the request leaves.
+            // Let the fault that this event triggers begin before the request is sent.
             tokio::time::sleep(Duration::from_millis(1)).await;
             take_and_release(&worker, &session).await;
         }

@@ -1,5 +1,5 @@
-//! Workers that bring rare moments about. Most announce their moment, so that a fault can strike at
-//! it: `schedule/moments.rs` has those faults. They exist only in the simulated world.
+//! Workers that cause rare moments. Most of them emit an event at that moment, which can trigger a
+//! fault from `schedule/moments.rs`. These workers exist only in the simulated world.
 
 mod brief_locks;
 mod bursts;
@@ -46,7 +46,7 @@ impl Kind {
     }
 }
 
-/// The workers of a world with rare moments. Three contend for one lock.
+/// The workers of a world with rare moments. Three of them contend for one lock.
 pub(super) const WORKERS: [Kind; 10] = [
     Kind::BriefLocks,
     Kind::Bursts,
@@ -74,7 +74,7 @@ pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
 }
 
 impl Worker {
-    /// Pauses between two turns. Returns false once the work is over.
+    /// Pauses between two turns. Returns false once the worker must stop.
     async fn rests(&mut self, low_ms: f64, high_ms: f64) -> bool {
         let pause = self.time(low_ms, high_ms);
         self.stop().sleep(pause).await;
@@ -85,7 +85,7 @@ impl Worker {
         self.shared.client.open_session(SessionOptions::new().ttl(LONG_TTL)).await.ok()
     }
 
-    /// Any server but the leader.
+    /// Picks a random server other than the leader.
     fn any_follower(&mut self) -> Option<u64> {
         let (mut servers, leader) = (self.common.testbed.servers(), self.common.testbed.leader());
         servers.retain(|server| Some(*server) != leader);

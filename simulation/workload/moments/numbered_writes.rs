@@ -1,5 +1,6 @@
-//! Sends each numbered write to one member, waits until that member gives up, and believes its
-//! answer. Our client would move on sooner, and so hide a member that claims too much.
+//! Sends each numbered write to one member, waits until that member gives up, and records its
+//! answer. Our client would move to another member sooner. That would hide a member that wrongly
+//! reports that a write had no effect.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Reads on a follower at the moment at which a write is acknowledged, while an earlier read there
-//! still waits for its confirmation.
+//! Reads on a follower just as a write is acknowledged, while an earlier read on that follower
+//! still waits for the leader's confirmation.
 
 use ringfence_client::{GetOptions, Kv};
 use ringfence_probes::hooks::Happening;
@@ -15,7 +15,8 @@ pub(super) async fn run(mut worker: Worker) {
         worker.common.testbed.emit(follower, Happening::ReadFollowsWrite);
         let (writer, reader) = (worker.client().kv(), worker.at(follower).kv());
         let (key, value) = (worker.key(), worker.value());
-        // The earlier read's confirmation must not cover the write.
+        // Delay the write, so that the leader confirms the earlier read at an index before the
+        // write.
         let head_start = worker.time(10.0, 60.0);
         let write_then_read = async {
             tokio::time::sleep(head_start).await;

@@ -35,7 +35,8 @@ async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Dur
     let Ok(mut stream) = WatchStream::open(&service, filter, Begin::Next).await else { return };
     let watch = recorder.watch(me, "", stream.watching.next_revision(), false);
     for pause in pauses {
-        // A member that is cut off at once would get no events to pile up.
+        // Let some events pile up first, since the event below may trigger a fault that cuts the
+        // member off.
         sleep(pause / 8).await;
         hooks::happened(Happening::WatchHeldUp);
         sleep(pause).await;

@@ -21,11 +21,12 @@ use crate::{
 };
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The time in which a fleet must recover. It outlasts the latest call to a service.
+/// The time in which a fleet must recover after the faults. It exceeds the longest delay of a call
+/// to a service.
 const RECOVERY: Duration = Duration::from_secs(35);
 const STOP_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The states that a good set of seeds reaches with this pattern.
+/// Returns this pattern's marks: rare situations that a large set of seeds must reach.
 #[must_use]
 pub fn marks(pattern: Pattern) -> &'static [&'static str] {
     match pattern {

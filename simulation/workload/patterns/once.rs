@@ -1,5 +1,5 @@
-//! Calls a new run every few seconds, as cron does on every machine. Some attempts fail, and some
-//! lose their lock.
+//! Starts a new run of the pattern `once` every few seconds, as cron would on every machine. Some
+//! attempts fail, and some lose their lock.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub(super) const INTERRUPTED: &str = "run was interrupted";
 pub(super) const SKIPPED: &str = "run had succeeded before";
 
 const PERIOD_MS: u64 = 6_000;
-/// Longer than any caller is late.
+/// How long the record of a finished run is kept. No caller is ever later than this.
 const KEEP: Duration = Duration::from_secs(600);
 const WAIT: Duration = Duration::from_secs(5);
 
@@ -34,7 +34,7 @@ pub(super) async fn run(process: Process) {
     }
 }
 
-/// Returns true if the run has succeeded.
+/// Attempts a run. Returns true if this caller or an earlier one has completed it.
 async fn call(process: &Process, run: String) -> Result<bool, Error> {
     let once = process.client.once(&run).keep(KEEP);
     let guard = process.client.lock(&run).ttl(process.ttl()).wait(WAIT).acquire().await?;
@@ -46,7 +46,8 @@ async fn call(process: &Process, run: String) -> Result<bool, Error> {
     if process.mishap(8) {
         process.client.locks().force_release(&run, guard.token()).await?;
     }
-    // The work doesn't look at its lock, so only the mark's comparison protects the run.
+    // The work never checks its lock. So only the comparison in the write that finishes the run
+    // prevents a second success.
     process.pause(2_000).await;
     if process.mishap(5) {
         return turn.give_up().await.map(|()| false);

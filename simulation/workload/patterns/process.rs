@@ -1,4 +1,4 @@
-//! One process of a fleet, and the surroundings that all of them share.
+//! One process of a fleet, and the environment that all processes share.
 
 use std::{
     ops::Deref,
@@ -23,9 +23,9 @@ use crate::{
 
 pub(super) struct Environment {
     pub world: World,
-    /// The faults are over: no more input, failures or deployments.
+    /// Signals that the faults are over. From then on there is no new input, failure or deployment.
     pub calm: Stop,
-    /// The time for recovery is over.
+    /// Signals that the time for recovery is over.
     pub over: Stop,
     pub counter: AtomicU64,
 }
@@ -46,7 +46,8 @@ impl Environment {
         xxh3_64_with_seed(purpose.as_bytes(), self.world.plan().seed) % end
     }
 
-    /// Returns true once in `once_in` calls on average, and never after the faults.
+    /// Decides whether to inject a failure. Returns true once in `once_in` calls on average, and
+    /// never after the faults.
     pub fn mishap(&self, once_in: u64) -> bool {
         !self.calm.stopped() && self.draw(once_in) == 0
     }

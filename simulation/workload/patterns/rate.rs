@@ -1,7 +1,8 @@
 //! Calls under a rate limit for the whole fleet, in the rhythm that is hardest to limit.
 //!
-//! One process collects the parts and rests until its bucket is full. The next takes parts from it,
-//! and rests too. Then all call at once.
+//! The rate is divided into parts that move between processes. One process collects the parts, and
+//! rests until its token bucket is full. The next process takes parts from it, and rests too. Then
+//! all processes call at once.
 
 use std::time::Duration;
 

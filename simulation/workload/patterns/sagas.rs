@@ -1,4 +1,5 @@
-//! Starts runs and works on them, in two versions whose steps have different names.
+//! Starts runs of a saga, and executes their steps. The saga has two versions, whose steps have
+//! different names.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,7 +24,8 @@ struct Shop {
 }
 
 pub(super) async fn run(process: Process, services: Services) {
-    // The other machines keep version 1, so that its runs can end.
+    // Only machine 2 is upgraded. The others keep version 1, so that the runs of that version can
+    // finish.
     let version = if process.machine == 2 && process.now_ms() > process.setting("deploy", 60_000) { 2 } else { 1 };
     let [first, second, last] = NAMES[version as usize - 1];
     let saga = Saga::define(NAME, version).ttl(process.ttl()).pause_max(Duration::from_secs(1)).room(64);
@@ -55,7 +57,8 @@ pub(super) async fn run(process: Process, services: Services) {
 }
 
 async fn start(process: &Process, saga: &Saga<Shop, Tokens>) {
-    // Ids come from the time, so that processes often start the same run, also after its end.
+    // Derive the id from the time, so that processes often start the same run, even after it has
+    // finished.
     let newest = process.now_ms() / 400;
     let id = if process.mishap(6) { process.draw(newest + 1) } else { newest }.to_string();
     if let Ok(run) = saga.start(&process.client, &id, &Tokens::new()).await
@@ -65,7 +68,8 @@ async fn start(process: &Process, saga: &Saga<Shop, Tokens>) {
     }
 }
 
-/// Acts as the operator for runs whose workers died so often that the run itself is suspected.
+/// Retries, as an operator would, the runs that are suspected of killing their workers because so
+/// many died on them.
 async fn retry_suspects(process: &Process) -> ringfence_patterns::Result<()> {
     let runs = Runs::of(&process.client, NAME)?;
     for run in runs.open().await? {
@@ -81,7 +85,8 @@ impl Shop {
     async fn step(self: Arc<Self>, step: Step, mut tokens: Tokens) -> Result<Tokens, StepError> {
         self.call(&step).await?;
         if self.process.mishap(15) {
-            // The session stays alive, so only the token can keep this step's record out.
+            // Release the share's lock by force. The session stays alive, so only the fencing token
+            // can prevent this step from being recorded.
             let lock = format!("{NAME}~saga/v{}~shards/own/{:04}", self.version, share_of(step.id(), SHARES));
             let (locks, token) = (self.process.client.locks(), step.token());
             tokio::spawn(async move { locks.force_release(lock, token).await.map(|_| ringfence_probes::hit(FORCED)) });

@@ -1,4 +1,5 @@
-//! A model of the services that a saga calls. They remember keys, and outlive every worker.
+//! A model of the services that a saga calls. They remember idempotency keys, and outlive every
+//! worker.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,7 +61,8 @@ impl Ledger {
         }
         if let Some(&accepted) = self.answers.get(&call.key) {
             hit(REPEATED);
-            // Some services check a request before its key. The last step can't: it has no undo.
+            // Sometimes refuse a retry of an accepted call, as a service does that validates a
+            // request before it looks up the key. The last step is exempt, because it has no undo.
             if accepted && !call.is_undo && call.step + 1 < STEPS && caller.mishap(3) {
                 hit(REFUSED_AFTER_EFFECT);
                 return false;

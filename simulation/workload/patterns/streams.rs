@@ -36,7 +36,7 @@ pub(super) async fn run(process: Process) {
 fn copy(process: &Process, streams: &Streams, name: &'static str, exit: Stop) -> Consumer {
     let process = process.clone();
     streams.react(name, move |event, mut then| {
-        // Other faults rarely strike between two events.
+        // Sometimes exit the process between two events, where other faults rarely strike.
         if process.mishap(60) {
             exit.stop();
         }
@@ -77,7 +77,7 @@ async fn act(process: &Process, streams: &Streams, consumers: &[Consumer]) -> Re
     process.pause(300).await;
     let numbers: Vec<u64> = (0..=process.draw(3)).map(|_| process.unique()).collect();
     let mut events: Vec<Event> = numbers.iter().map(|number| Event::new("Added", number)).collect();
-    // At most one in a world, since each holds up the consumers for seconds.
+    // Append at most one poison event in a world, since each holds up the consumers for seconds.
     if stream == "in-0" && matches!(expected, Expected::Version(version) if version == process.setting("poison", 6)) {
         events[0] = Event::new("Poison", numbers[0]);
         hit(POISONED);

@@ -34,7 +34,8 @@ pub(super) async fn run(process: Process) {
         }
     };
     if process.live(40_000, async { futures::future::join(writing, observing).await.0 }).await {
-        // A view that is stuck keeps this process from finishing, which fails the world.
+        // Write once more, and wait for the view. A stuck view keeps this process from finishing,
+        // which fails the seed.
         write(&process, &view).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Calls of a client that knows one server.
+//! Raw gRPC calls to one server, without our client.
 
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl GrpcCaller {
     }
 }
 
-/// Compares the revision in which a key was created; 0 means that it is absent.
+/// Builds a comparison of a key's creation revision. The revision 0 means that the key is absent.
 pub(super) fn created_in(key: Bytes, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),

@@ -1,5 +1,5 @@
-//! A session, or etcd's lease, without our client. Plain calls renew it after each third of its
-//! TTL, until it is dropped or runs out.
+//! A session, or an etcd lease, that is managed without our client. Raw gRPC calls renew it after
+//! each third of its TTL, until it is dropped or runs out.
 
 use std::{
     future,
@@ -21,10 +21,10 @@ use tonic::Status;
 use super::calls::GrpcCaller;
 use crate::{testbed::Testbed, workload::worker::Worker};
 
-/// The allowance for clock drift is one part in this many.
+/// The allowance for clock drift is the TTL divided by this number.
 const ALLOWANCE_SHARE: u32 = 100;
 
-/// The API of a call. Each call may use either, regardless of earlier ones.
+/// The API through which a call is made. Each call for a lease may use either API.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Api {
     Etcd,
@@ -96,7 +96,7 @@ impl Drop for Lease {
     }
 }
 
-/// Renews the lease until it ends, at all servers and through both APIs in turn.
+/// Renews the lease until it ends, rotating through all servers and both APIs.
 async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, first: usize) {
     let mut pause = ttl / 3;
     for turn in first.. {
@@ -105,9 +105,10 @@ async fn renew(testbed: Testbed, id: u64, ttl: Duration, until: Arc<AtomicU64>, 
         let Some(server) = servers.get(turn % servers.len().max(1)) else { continue };
         let caller = GrpcCaller { server: *server, patience: ttl / 4 };
         let answer = if turn % 4 < 2 { caller.keep_alive(id).await } else { caller.renew_once(id).await };
-        // After a failure, another server is asked soon.
+        // After a failure, retry soon with the next server.
         pause = if matches!(answer, Ok(Some(_))) { ttl / 3 } else { ttl / 20 };
-        // The worker may have acted on a lease that had run out.
+        // Never extend a lease that has run out, since the worker may already have treated it as
+        // lost.
         if hooks::local_ns() >= until.load(Ordering::Relaxed) {
             return;
         }
@@ -132,7 +133,7 @@ impl GrpcCaller {
     /// Renews a lease. Returns whether it is alive, or `None` if the stream ended without an
     /// answer.
     async fn keep_alive(self, id: u64) -> Result<Option<bool>, Status> {
-        // Ending the request stream would end the answers.
+        // Keep the request stream open, since ending it would end the response stream.
         let requests = stream::once(future::ready(LeaseKeepAliveRequest { id: id.cast_signed() }));
         let requests = requests.chain(stream::pending());
         let answered = self.ask(requests, |channel, request| async move {

@@ -1,5 +1,4 @@
-//! Lists and describes locks, sessions and members page by page, as operators' pages and monitors
-//! do.
+//! Lists and describes locks, sessions and members page by page, as dashboards and monitors do.
 
 use std::future::Future;
 

@@ -1,4 +1,4 @@
-//! The plain calls of our own API, as programs in other languages make them.
+//! Raw gRPC calls to our own API, as programs in other languages make them.
 
 use std::time::Duration;
 
@@ -96,7 +96,8 @@ impl GrpcCaller {
         Ok(())
     }
 
-    /// The server's timeout is a little shorter than the caller's, so that both occur.
+    /// Returns the timeout to send to the server. It is a little shorter than the caller's own, so
+    /// that either can expire first.
     fn wait_ms(self) -> u64 {
         (self.patience.as_millis() as u64 * 9 / 10).max(1)
     }

@@ -46,7 +46,7 @@ impl GrpcCaller {
 
     async fn deletion(self, create: WatchCreateRequest) -> Result<(), Status> {
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        // Ending the request stream would end the watch.
+        // Keep the request stream open, since ending it would end the watch.
         let requests = stream::iter([request]).chain(stream::pending());
         let mut answers = WatchClient::new(self.channel()?).watch(requests).await?.into_inner();
         while let Some(answer) = answers.message().await?.filter(|answer| !answer.canceled) {

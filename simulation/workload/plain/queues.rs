@@ -1,4 +1,4 @@
-//! Locks and elections without our client: by etcd's services, by transactions as Go's
+//! Locks and elections without our client: by etcd's services, by transactions as etcd's Go package
 //! `concurrency` makes them, and by the calls of our own API.
 
 use std::time::Duration;
@@ -32,9 +32,9 @@ use crate::{
 enum Way {
     LockService,
     ElectionService,
-    /// A transaction, then reads of the oldest claim.
+    /// Joins by a transaction, and then polls the oldest claim.
     Transactions,
-    /// A transaction, then watches of the claim before.
+    /// Joins by a transaction, and then watches the preceding claim.
     Predecessor,
     Acquire,
     TryAcquire,
@@ -51,7 +51,7 @@ const WAYS: [Way; 7] = [
     Way::Campaign,
 ];
 
-/// Far longer than a grant may take to reach its caller.
+/// A timeout that is far longer than a grant may take to reach its caller.
 const LONG_PATIENCE: Duration = Duration::from_secs(25);
 
 /// A place in a queue, held by an owner or a waiter.
@@ -70,12 +70,13 @@ impl Place {
     }
 }
 
-/// A worker that takes locks and leads, some of them by one lease.
+/// A worker that takes locks and wins elections, several in a row with the same lease.
 pub(in crate::workload) async fn contender(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(lease) = grant(&mut worker).await {
             for _ in 0..worker.below(8) + 1 {
-                // A pending request that may still delete the key would also delete the next claim.
+                // Stop using the lease if its claim may still exist. A delayed deletion would also
+                // delete the next claim, which has the same key.
                 if worker.stopped() || !lease.is_valid() || !one_turn(&mut worker, &lease).await {
                     break;
                 }
@@ -87,8 +88,8 @@ pub(in crate::workload) async fn contender(mut worker: Worker) {
     }
 }
 
-/// A worker that waits so long for a lock that a lost wake-up shows. Some of its leases expire
-/// while they hold the lock.
+/// A worker that waits for a lock with a very long timeout, so that a lost wake-up is noticed. Some
+/// of its leases expire while they hold the lock.
 pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(lease) = grant(&mut worker).await {
@@ -97,7 +98,8 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
             {
                 let pause = worker.time(200.0, 600.0);
                 worker.stop().sleep(pause).await;
-                // The lock must pass on while a waiter's member is cut off.
+                // Release at the leader, so that the lock passes on even while a waiter's member is
+                // cut off.
                 let any = worker.new_grpc_caller();
                 let caller = GrpcCaller { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
                 if worker.stopped() || worker.chance(0.03) || !give_back(&mut worker, caller, way, &place, &lease).await
@@ -165,8 +167,8 @@ async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
     give_back(worker, caller, way, &place, lease).await
 }
 
-/// Takes a lock or leads, and records it. Returns `None` if a try found the lock taken. After an
-/// error, the claim may be there.
+/// Takes a lock or wins an election, and records the call. Returns `None` if a `TryAcquire` found
+/// the lock taken. After an error, the claim may still exist.
 async fn take(
     worker: &mut Worker,
     lease: &Lease,
@@ -198,7 +200,7 @@ async fn take(
     }
 }
 
-/// Waits for the ownership of a name.
+/// Waits until the claim owns its lock or election.
 async fn wait(worker: &Worker, caller: GrpcCaller, way: Way, place: Place, lease: &Lease) -> Result<Place, Status> {
     let (name, session, lease) = (place.name.clone().into(), lease.id, lease.id.cast_signed());
     let awaited = Awaited::Grant { lock: place.name.clone(), session };
@@ -252,7 +254,7 @@ impl GrpcCaller {
         Ok(found.ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision)
     }
 
-    /// The first key of a range.
+    /// Reads a range, and returns its first key.
     async fn range(self, question: RangeRequest) -> Result<Option<KeyValue>, Status> {
         let found =
             self.ask(question, |channel, request| async move { KvClient::new(channel).range(request).await }).await?;

@@ -16,9 +16,10 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// The errors that faults can cause. Any other counts as a reply, which the checkers reject.
+/// The errors that faults can cause. Any other error is recorded as a reply, which the checkers
+/// reject.
 const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
-/// All workers rest during the last part of each period.
+/// All Redis workers rest together at the end of each period, for `REST`.
 const PERIOD: Duration = Duration::from_secs(15);
 const REST: Duration = Duration::from_secs(4);
 
@@ -38,8 +39,8 @@ impl Client {
         &self.key
     }
 
-    /// Pauses for at most `longest_ms`, and through any common rest. Returns false once the work is
-    /// over.
+    /// Pauses for at most `longest_ms`, and then until any common rest period has ended. Returns
+    /// false once the worker must stop.
     pub async fn pause(&mut self, longest_ms: f64) -> bool {
         let pause = self.worker.time(1.0, longest_ms);
         self.worker.stop().sleep(pause).await;
@@ -58,7 +59,7 @@ impl Client {
     }
 
     /// Runs a command in a transaction that watches the key. With a `holder`, it first reads the
-    /// key, and does nothing unless that is the holder's.
+    /// key, and does nothing unless the key has that holder's value.
     pub async fn call_watching(&mut self, holder: Option<&str>, command: Command) -> Option<Reply> {
         let mut socket = self.connect().await?;
         let (from, watch) = (self.worker.recorder().now(), request(&["WATCH", &self.key]));
@@ -73,7 +74,8 @@ impl Client {
         Some(reply)
     }
 
-    /// Takes the open connection, or opens one. Sometimes moves without a need.
+    /// Takes the open connection, or opens a new one. Sometimes drops a working connection, to move
+    /// to another server.
     async fn connect(&mut self) -> Option<Socket> {
         if let Some(socket) = self.socket.take().filter(|_| self.worker.chance(0.95)) {
             return Some(socket);

@@ -12,7 +12,7 @@ use crate::{
     world::World,
 };
 
-/// Makes a new client take a lock and receive a message at each voter within `bound`.
+/// Checks at each voter that a new client can take a lock and receive a message within `bound`.
 pub async fn liveness(world: &World, bound: Duration) {
     serve_at_each_voter(world, "a Redis client", bound, |world, server| async move {
         use_all(server, format!("live {}", world.recorder().now())).await.is_some()

@@ -9,7 +9,7 @@ use crate::{
 };
 
 const MS: u64 = 1_000_000;
-/// The state's clock counts whole milliseconds.
+/// An allowance for rounding, since the state's clock counts whole milliseconds.
 const ROUNDING_NS: u64 = 2 * MS;
 
 /// A way to build a lock from Redis' commands.
@@ -28,9 +28,9 @@ struct Holder {
     recipe: Recipe,
     id: String,
     ttl_ms: u64,
-    /// The end of its lease by the client's clock.
+    /// The end of the holder's lease, by the client's clock.
     until_ns: u64,
-    /// The number of times that it has entered a hash lock.
+    /// The number of times that the holder has entered a reentrant hash lock.
     depth: u32,
 }
 
@@ -81,7 +81,8 @@ impl Holder {
             (Recipe::Hash, reply) => reply == Reply::Nil,
             (_, reply) => matches!(reply, Reply::Text(_) | Reply::Number(1..)),
         };
-        // After a lapse, another holder may have had the lock in between.
+        // Don't extend a lease that has already run out, since another holder may have had the lock
+        // in between.
         if is_granted && (self.depth == 0 || local_ns() < self.until_ns) {
             self.until_ns = sent_ns + self.ttl_ms * MS * 99 / 100 - ROUNDING_NS;
         }
@@ -89,7 +90,8 @@ impl Holder {
         Some(is_granted)
     }
 
-    /// Records a belief, and returns true, while the lease lasts.
+    /// If the lease is still valid, records that the holder believes it has the lock, and returns
+    /// true.
     fn believe(&self, client: &Client) -> bool {
         let recorder = client.worker.recorder();
         let belief = Belief { at: recorder.now(), key: client.key().to_owned(), holder: self.id.clone() };
@@ -112,7 +114,7 @@ impl Holder {
         }
     }
 
-    /// Releases the lock, also if it may have expired.
+    /// Releases the lock, even if it may have expired.
     async fn release(&self, client: &mut Client) -> Option<()> {
         let (holder, ttl_ms) = (self.id.clone(), self.ttl_ms);
         match self.recipe {

@@ -1,4 +1,4 @@
-//! States that a good set of seeds reaches with Redis clients.
+//! The marks of Redis clients: rare situations that a large set of seeds must reach.
 
 pub(super) const STRING_TAKEN: &str = "Redis string lock was taken";
 pub(super) const HASH_TAKEN: &str = "Redis hash lock was taken";

@@ -1,8 +1,8 @@
 //! Clients that speak Redis' protocol to the real servers.
 //!
 //! Lockers use a string, a hash, or a sorted set with deadlines from `TIME`. Other workers race on
-//! one key, publish and subscribe. All move between servers, and rest at the same times so that the
-//! state's clock gets old.
+//! one key, publish and subscribe. All move between servers, and rest at the same times. The log is
+//! then idle, so the state's clock falls behind true time.
 
 mod client;
 mod keys;

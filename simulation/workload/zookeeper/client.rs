@@ -42,7 +42,8 @@ pub(super) struct Session {
     last_zxid: u64,
     last_xid: i32,
     watches: BTreeSet<(WatchKind, String)>,
-    /// The former connection stays open, so that its server goes on with the requests in flight.
+    /// The previous connection. It stays open, so that its server keeps processing the requests in
+    /// flight.
     former: Option<TcpStream>,
 }
 
@@ -53,7 +54,7 @@ pub(super) struct Client<'a> {
     recorder: Recorder,
     /// The connection's index in the history.
     index: usize,
-    /// Each with its xid and operation.
+    /// The requests that await a reply, each with its xid and operation code.
     unanswered: VecDeque<(i32, i32, Request)>,
 }
 
@@ -187,7 +188,8 @@ impl Client<'_> {
         Some(())
     }
 
-    /// Waits for one reply or event. May return before `patience` is over.
+    /// Waits for one reply or event, for at most `patience`. It may return sooner without a
+    /// message.
     async fn receive(&mut self, patience: Duration) -> Option<Option<Message>> {
         if self.socket.last_sent.elapsed() >= PING_AFTER {
             self.recorder.zookeeper_note(self.index, |connection, at| connection.pings.push(at));
@@ -200,7 +202,8 @@ impl Client<'_> {
 
     /// Decodes a message and updates the session. Returns nothing for the reply to a ping.
     fn decode(&mut self, body: &[u8]) -> Option<Message> {
-        // Looks the request up by its xid, and leaves it to the checkers to judge the order.
+        // Find the request by its xid, even if the reply is out of order. The checkers verify the
+        // order.
         let index = self.unanswered.iter().position(|(xid, ..)| body.starts_with(&xid.to_be_bytes()));
         let asked = index.and_then(|index| self.unanswered.remove(index));
         let op = asked.as_ref().map_or(op::PING, |(_, op, _)| *op);

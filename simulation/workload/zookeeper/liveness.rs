@@ -12,8 +12,8 @@ use crate::{
     world::World,
 };
 
-/// Makes a new client write at each voter within `bound`, unless faults have broken off the
-/// upgrade.
+/// Checks at each voter that a new client can write within `bound`. Does nothing if faults
+/// interrupted the upgrade that ZooKeeper's protocol needs.
 pub async fn liveness(world: &World, bound: Duration) {
     serve_at_each_voter(world, "a ZooKeeper client", bound, |world, server| async move {
         write(world.recorder(), server).await == Some(Answer::Done)

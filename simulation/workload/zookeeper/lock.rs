@@ -20,7 +20,7 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 /// One attempt to take the lock.
 #[derive(Default)]
 struct Attempt {
-    /// The start of the node's name. After a lost reply, the client finds its node by it.
+    /// The prefix of the node's name. After a lost reply, the client finds its node by this prefix.
     name: String,
     has_owned: bool,
 }

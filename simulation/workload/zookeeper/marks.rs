@@ -1,4 +1,4 @@
-//! States that a good set of seeds reaches with ZooKeeper clients.
+//! The marks of ZooKeeper clients: rare situations that a large set of seeds must reach.
 
 pub(super) const REPLIED: &str = "ZooKeeper request was answered";
 pub(super) const EVENT: &str = "ZooKeeper watch fired";

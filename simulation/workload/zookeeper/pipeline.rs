@@ -7,7 +7,7 @@ use crate::{
 };
 
 const PARENT: &str = "/app";
-/// So few that requests and watches meet.
+/// The number of child nodes. It is small, so that requests and watches often hit the same node.
 const CHILDREN: usize = 3;
 
 pub(in crate::workload) async fn pipeliner(mut worker: Worker) {
@@ -23,7 +23,7 @@ pub(in crate::workload) async fn pipeliner(mut worker: Worker) {
 async fn bursts(worker: &mut Worker, client: &mut Client<'_>) -> Option<()> {
     loop {
         let requests = match worker.chance(0.01) {
-            // More writes than fit into one group.
+            // Send more writes than the server proposes in one group.
             true => (0..80).map(|_| Request::Write(changes(worker))).collect(),
             false => (0..=worker.below(8)).map(|_| request(worker)).collect(),
         };
@@ -45,7 +45,8 @@ fn child(worker: &mut Worker) -> String {
 fn request(worker: &mut Worker) -> Request {
     let (path, watch) = (if worker.chance(0.15) { PARENT.to_owned() } else { child(worker) }, worker.chance(0.5));
     match worker.below(200) {
-        // These are rare, since they stay and then hide one-shot watches.
+        // Persistent watches are drawn rarely, since they stay and would hide bugs of one-shot
+        // watches.
         0 => Request::AddWatch(WatchKind::Persistent, path),
         1 if watch => Request::AddWatch(WatchKind::Recursive, PARENT.to_owned()),
         1..10 => Request::Sync,

@@ -19,7 +19,7 @@ pub(super) enum Way {
     Etcd,
 }
 
-/// So few keys that transactions conflict. Some are nested, so that paths have children.
+/// The keys are few, so that transactions conflict. Some are nested, so that paths have children.
 const KEYS: [&str; 7] = ["t/0", "t/0/a", "t/0/a/b", "t/1", "t/2/a", "t/2/b", "t/3"];
 /// Paths with children.
 const PATHS: [&str; 3] = ["t", "t/0", "t/2"];
@@ -35,14 +35,14 @@ pub(super) struct Drawing<'a> {
     way: Way,
     session: Option<SessionId>,
     known: &'a BTreeMap<Bytes, KeyVersion>,
-    /// Keys that this transaction doesn't write yet.
+    /// The keys that this transaction doesn't write so far.
     free: Vec<Bytes>,
     reads: bool,
 }
 
 impl<'a> Drawing<'a> {
-    /// Starts a draw for a client with this session that has seen these keys. With `reads`, the
-    /// transaction writes nothing.
+    /// Starts to draw a transaction for a client with this session, which has seen the keys
+    /// `known`. With `reads`, the transaction writes nothing.
     pub(super) fn new(
         worker: &'a mut Worker,
         way: Way,
@@ -76,8 +76,8 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// A key that this transaction doesn't write yet; once in a while any, which is refused if it
-    /// does.
+    /// Draws a key that this transaction doesn't write yet. Rarely draws any key instead, to test
+    /// that a transaction which writes a key twice is refused.
     fn key(&mut self) -> Bytes {
         let free = self.free.len();
         if free == 0 || self.worker.chance(0.03) {
@@ -104,7 +104,8 @@ impl<'a> Drawing<'a> {
 
     fn delete(&mut self) -> Delete {
         let span = match self.worker.chance(0.15) {
-            // Nothing else can be written then.
+            // Delete a range only as the transaction's sole write, since it could overlap any
+            // other.
             true if self.free.len() == KEYS.len() => {
                 self.free.clear();
                 self.span()
@@ -118,7 +119,8 @@ impl<'a> Drawing<'a> {
         let (one, other) = (key(self.worker.below(KEYS.len())), key(self.worker.below(KEYS.len())));
         match self.worker.below(6) {
             0 => Span::Key(one),
-            // Half of these ranges are empty, which our own API refuses.
+            // Half of these ranges are empty. Our own client isn't given those, since its API
+            // refuses them.
             1 | 2 if self.way != Way::Client || one < other => Span::Between { start: one, end: other },
             3 => Span::From(one),
             _ => Span::Prefix("t/".into()),
@@ -160,7 +162,8 @@ impl<'a> Drawing<'a> {
         self.worker.seen().saturating_sub(behind).max(1)
     }
 
-    /// Draws a comparison that usually held at the last read.
+    /// Draws a comparison. It usually matches the keys as they were last read, so that it can
+    /// succeed.
     fn compare(&mut self) -> Compare {
         let known = self.known.len();
         let value_required = match self.way {

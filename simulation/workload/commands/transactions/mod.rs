@@ -40,7 +40,7 @@ pub(in crate::workload) async fn transactor(mut worker: Worker) {
 
 async fn one(worker: &mut Worker, session: Option<u64>, known: &mut BTreeMap<Bytes, KeyVersion>) {
     let (way, reads) = ([Way::Service, Way::Client, Way::Etcd][worker.below(3)], worker.chance(0.15));
-    // A plain read is the same as a transaction with it alone.
+    // Sometimes make a plain read. It is recorded as a transaction with only that read.
     let alone = way == Way::Client && worker.chance(0.3);
     let mut drawing = Drawing::new(worker, way, session.map(SessionId), known, reads);
     let range = alone.then(|| drawing.range());
