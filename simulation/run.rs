@@ -124,7 +124,7 @@ impl Outcome {
 /// thread, and the switches for mistakes are also per thread.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
-    hear_panics();
+    capture_panics();
     let drawn = || Schedule::draw(seed, options.profile.unwrap_or(Profile::of_seed(seed)), options.seconds);
     let mut schedule = options.schedule.clone().unwrap_or_else(drawn);
     if let Some(technique) = options.without {
@@ -194,7 +194,7 @@ fn nanoseconds(duration: Duration) -> u64 {
 
 /// Installs a panic hook that saves the panics of worlds' threads for the report. Other panics are
 /// printed as usual.
-fn hear_panics() {
+fn capture_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
         let before = panic::take_hook();
@@ -236,7 +236,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.block_on(async { simulate(schedule, options.without, world_recorder).await })
         }))
     });
-    // A world that panicked has not finished its history.
+    // After a panic the world hasn't returned its history, so it is taken from the recorder.
     let panicked = PANIC.take();
     let (history, wrong) = match ended {
         Ok(ended) => ended,

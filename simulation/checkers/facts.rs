@@ -307,8 +307,8 @@ pub(super) fn acquired(history: &History) -> impl Iterator<Item = (&Call, u64)> 
 
 /// Describes a call for a report.
 pub(super) fn say(call: &Call) -> String {
-    let (asked, ended) = (words::action(&call.action), words::ended(&call.ended));
-    format!("client {}: {asked} → {ended} (from {} to {})", call.client, time(call.start), time(call.end))
+    let (action, ended) = (words::action(&call.action), words::ended(&call.ended));
+    format!("client {}: {action} → {ended} (from {} to {})", call.client, time(call.start), time(call.end))
 }
 
 /// Formats a time as the report does.

@@ -122,14 +122,14 @@ pub(super) fn changes(changes: &[Version]) -> Entry {
 }
 
 /// Converts a claim's name, session and token to their owned form.
-fn three((name, session, token): &(&str, u64, u64)) -> (String, u64, u64) {
+fn owned((name, session, token): &(&str, u64, u64)) -> (String, u64, u64) {
     ((*name).into(), *session, *token)
 }
 
 /// Builds an entry that grants some claims and ends others. Each claim is a lock, a session and a
 /// token.
 pub(super) fn moves(granted: &[(&str, u64, u64)], ended: &[(&str, u64, u64)]) -> Entry {
-    Entry { granted: granted.iter().map(three).collect(), ended: ended.iter().map(three).collect(), ..Entry::default() }
+    Entry { granted: granted.iter().map(owned).collect(), ended: ended.iter().map(owned).collect(), ..Entry::default() }
 }
 
 /// Builds an entry that creates a claim and its key. The claim becomes an owner if `granted` is

@@ -64,7 +64,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let Some(at) = facts.applied_at(index) else { continue };
         for session in &entry.expired {
-            if let Some(end) = ends.get(session).filter(|end| at < **end && !is_known_later(facts, *session, index)) {
+            if let Some(end) =
+                ends.get(session).filter(|end| at < **end && !was_reopened_before_ack(facts, *session, index))
+            {
                 findings.broken(
                     at,
                     format!("session {session} expired at {}, but its lease lasted until {}", time(at), time(*end)),
@@ -107,7 +109,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 /// Returns true if a retried request reopened the session after it expired in this entry, and the
 /// client got its first acknowledgement only after that. The client's lease then covers the
 /// reopened session, so the expiry wasn't early.
-fn is_known_later(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
+fn was_reopened_before_ack(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
     let mut later = facts.history.entries.range(expired_in..);
     let again = later.find(|(_, entry)| entry.alive.iter().any(|(id, _)| *id == session));
     let mut told = facts.history.renewals.iter().filter(|renewed| renewed.session == session);

@@ -33,16 +33,16 @@ enum Op {
 }
 
 /// An effect that unanswered calls may have had, with the sorted start times of those calls.
-struct Loose {
+struct PossibleEffect {
     effect: Op,
     starts: Vec<Time>,
 }
 
 struct Key {
-    loose: Vec<Loose>,
+    possible: Vec<PossibleEffect>,
 }
 
-/// The key's value, and for each `Loose` effect the number of times that the search has used it.
+/// The key's value, and how many times the search has used each `PossibleEffect`.
 type State = (Value, Vec<u32>);
 
 impl Model for Key {
@@ -59,9 +59,9 @@ impl Model for Key {
 
     fn by_itself(&self, (value, used): &State, until: Time) -> Vec<State> {
         let mut states = Vec::new();
-        for (kind, loose) in self.loose.iter().enumerate() {
-            let begun = loose.starts.partition_point(|start| *start <= until);
-            if let Some(after) = effect(*value, loose.effect).filter(|after| after != value)
+        for (kind, possible) in self.possible.iter().enumerate() {
+            let begun = possible.starts.partition_point(|start| *start <= until);
+            if let Some(after) = effect(*value, possible.effect).filter(|after| after != value)
                 && (used[kind] as usize) < begun
             {
                 let mut used = used.clone();
@@ -86,12 +86,12 @@ fn effect(value: Value, op: Op) -> Option<Value> {
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let calls = &facts.history.calls;
     let seen = seen_by(calls);
-    let spoken: BTreeSet<&str> = calls.iter().filter_map(expected).collect();
+    let expected_values: BTreeSet<&str> = calls.iter().filter_map(expected).collect();
     let mut values: BTreeMap<&str, Value> = BTreeMap::new();
     let mut number = |value: &'_ str| -> Value {
         // Only values that a call saw or expected need their own number.
         let Some((known, _)) = seen.get_key_value(value) else {
-            let Some(known) = spoken.get(value) else { return OTHER };
+            let Some(known) = expected_values.get(value) else { return OTHER };
             let next = u32::try_from(values.len()).unwrap_or(u32::MAX - 2) + 2;
             return *values.entry(known).or_insert(next);
         };
@@ -119,7 +119,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 #[derive(Default)]
 struct Gathered<'a> {
     calls: Vec<(Timed<Op>, &'a Call)>,
-    loose: Vec<Loose>,
+    possible: Vec<PossibleEffect>,
 }
 
 impl<'a> Gathered<'a> {
@@ -128,18 +128,18 @@ impl<'a> Gathered<'a> {
     }
 
     fn may(&mut self, start: Time, effect: Op) {
-        match self.loose.iter_mut().find(|loose| loose.effect == effect) {
-            Some(loose) => loose.starts.push(start),
-            None => self.loose.push(Loose { effect, starts: vec![start] }),
+        match self.possible.iter_mut().find(|possible| possible.effect == effect) {
+            Some(possible) => possible.starts.push(start),
+            None => self.possible.push(PossibleEffect { effect, starts: vec![start] }),
         }
     }
 
     fn check(mut self, key: &str, findings: &mut Findings) {
         self.calls.sort_by_key(|(timed, _)| timed.start);
-        self.loose.iter_mut().for_each(|loose| loose.starts.sort_unstable());
+        self.possible.iter_mut().for_each(|possible| possible.starts.sort_unstable());
         let (timed, calls): (Vec<_>, Vec<_>) = self.calls.into_iter().unzip();
-        let initial = (NONE, vec![0; self.loose.len()]);
-        match search(&Key { loose: self.loose }, &timed, initial, STEPS_MAX) {
+        let initial = (NONE, vec![0; self.possible.len()]);
+        match search(&Key { possible: self.possible }, &timed, initial, STEPS_MAX) {
             Order::Legal => {}
             Order::TooLong => findings.unknown(format!("{key}: the search found no order within {STEPS_MAX} steps")),
             Order::None { stuck, .. } => {

@@ -136,7 +136,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ),
 ];
 
-/// The checkers whose promises hold even when a fault breaks the assumptions of the guarantees.
+/// The checkers that still apply after a fault outside the guarantees, such as a rolled-back disk.
 const BEYOND_ASSUMPTIONS: [&str; 2] = ["agreement", "progress"];
 
 /// Describes the guarantee that a checker checks.

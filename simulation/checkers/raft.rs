@@ -192,7 +192,7 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     };
     let (index, entry) = (newest.committed, newest.entries[&newest.committed]);
     if index == 0 {
-        // Nothing is committed yet.
+        // Nothing is committed yet, so there is nothing to check.
         return;
     }
     let has = |server: &u64| {
@@ -347,7 +347,7 @@ mod tests {
     fn a_commit_without_a_quorum_is_rejected() {
         let few = vec![log(1, 10, &[1, 1], 2), log(2, 10, &[1], 1), log(3, 10, &[1], 1)];
         rejects(check, &history(&[], few.clone()), "no quorum");
-        // Both groups count while voters are being changed.
+        // During a change of voters, an entry needs a majority of both the old and the new group.
         let two = vec![
             log(1, 10, &[1, 1], 2),
             log(2, 10, &[1, 1], 1),

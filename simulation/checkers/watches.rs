@@ -166,7 +166,7 @@ impl Following<'_> {
         &self.changes[self.changes.partition_point(|change| change.revision < next)..]
     }
 
-    /// A change that the watcher should have received by the end.
+    /// Returns a change that the watcher should have received by the end, but didn't.
     fn missing(&self) -> Option<&Version> {
         let complete = self.watch.to_the_end && !self.over && self.next.is_some();
         let until = self.facts.last_revision();

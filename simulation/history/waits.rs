@@ -6,7 +6,8 @@ use super::{ClientId, Server, Time};
 pub enum Awaited {
     /// The grant of this session's claim.
     Grant { lock: String, session: u64 },
-    /// Each change of an election's leader or its value. `observer` is as in [`super::Observed`].
+    /// Each change of an election's leader or its value. `observer` identifies the observer, as in
+    /// [`super::Observed`].
     Leader { election: String, observer: u64 },
 }
 

@@ -93,7 +93,7 @@ impl Events {
     fn faults(&mut self, history: &History) {
         for fault in &history.faults {
             let none = if fault.effective { "" } else { " (without effect)" };
-            // The description may already begin with the kind.
+            // Don't repeat the fault's kind if its description already begins with it.
             let what = fault.what.strip_prefix(fault.kind).unwrap_or(&fault.what).trim_start();
             self.add(fault.at, Lane::World, format!("{} {what}{none}", fault.kind));
         }

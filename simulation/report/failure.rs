@@ -165,7 +165,7 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
 /// Returns true if an event is relevant. Faults and servers' conditions always are; calls and
 /// entries only if they mention one of the subjects.
 fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
-    // The key of a claim lies below its lock's name.
+    // Also match keys below a subject, since a claim's key lies below its lock's name.
     let about = |word: &str| {
         subjects
             .iter()

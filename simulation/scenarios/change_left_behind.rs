@@ -23,8 +23,8 @@ pub(super) fn plan() -> Plan {
 pub(super) async fn script(world: World) -> Result<(), String> {
     let mut half_done = 0;
     for cut_ms in CUTS_MS {
-        let told = once(&world, cut_ms).await;
-        half_done += u32::from(told.map_err(|why| format!("power cut after {cut_ms} ms: {why}"))?);
+        let result = once(&world, cut_ms).await;
+        half_done += u32::from(result.map_err(|why| format!("power cut after {cut_ms} ms: {why}"))?);
     }
     if half_done == 0 {
         Err("no power cut interrupted a change of voters: choose other delays".to_owned())
@@ -71,9 +71,9 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
         })
     };
     let half_done = !whole(world);
-    let looking = world.clone();
+    let observed_world = world.clone();
     until("the change of voters to finish", || {
-        let whole = whole(&looking);
+        let whole = whole(&observed_world);
         async move { if whole { Ok(()) } else { Err("there are two groups of voters".to_owned()) } }
     })
     .await?;
@@ -85,8 +85,8 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     let remove = async move {
         let cluster = client(&members, super::DEADLINE)?.cluster();
         until("the newcomer to leave", || async {
-            let known = cluster.members().await.map_err(said)?;
-            if known.members.iter().all(|member| member.id != newcomer) {
+            let listed = cluster.members().await.map_err(said)?;
+            if listed.members.iter().all(|member| member.id != newcomer) {
                 return Ok(());
             }
             cluster.remove(newcomer, false).await.map_err(said)?;

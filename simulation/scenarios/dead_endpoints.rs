@@ -16,7 +16,7 @@ const WAITER: u32 = 2;
 const DEAD: usize = 8;
 /// The time within which the waiter must learn of its grant, as in the checker `told_in_time`.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Long enough that no session expires during the scenario.
+/// The sessions' TTL, long enough that none expires during the scenario.
 const TTL: Duration = Duration::from_secs(120);
 
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -61,8 +61,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let (rest, token) = (Vec::from_iter(all.iter().copied().filter(|id| *id != member)), held.token());
     let release = async move { client(&rest, DEADLINE)?.locks().force_release("lock", token).await.map_err(said) };
     world.on_client(ABOVE, release).await?;
-    let told = timeout(GRANT_TIMEOUT, waiting).await.map_err(|_| "the waiter isn't told of its grant in time")?;
-    let guard = told.map_err(|error| error.to_string())??;
+    let result = timeout(GRANT_TIMEOUT, waiting).await.map_err(|_| "the waiter isn't told of its grant in time")?;
+    let guard = result.map_err(|error| error.to_string())??;
 
     world.apply_time(member, Duration::ZERO);
     world.on_client(WAITER, async move { guard.release().await.map_err(said) }).await?;

@@ -90,7 +90,7 @@ impl Chance {
 }
 
 /// The intensity of one family's faults.
-struct Weather {
+struct Intensity {
     chance: Chance,
     servers: u8,
     clients: u8,
@@ -247,14 +247,15 @@ impl Schedule {
             kinds = all.collect();
         }
         kinds.extend(self.profile.favours(family));
-        let mut weather = Weather { chance, servers: self.servers, clients: self.clients, hold_ms, permille, kinds };
+        let mut intensity =
+            Intensity { chance, servers: self.servers, clients: self.clients, hold_ms, permille, kinds };
         let mut at = QUIET_MS;
         loop {
-            at += weather.chance.log_uniform(gap_ms / 4, gap_ms * 4);
+            at += intensity.chance.log_uniform(gap_ms / 4, gap_ms * 4);
             if at >= self.millis() {
                 return;
             }
-            faults.extend(weather.fault().map(|fault| (When::At(at), fault)));
+            faults.extend(intensity.fault().map(|fault| (When::At(at), fault)));
         }
     }
 
@@ -381,7 +382,7 @@ fn some_clients(chance: &mut Chance, clients: u8) -> Vec<u32> {
     (1..=u32::from(clients)).filter(|_| chance.percent(30)).collect()
 }
 
-impl Weather {
+impl Intensity {
     /// Draws a fault's duration.
     fn hold(&mut self) -> Ms {
         Ms(self.chance.log_uniform((self.hold_ms / 8).max(20), self.hold_ms * 2))

@@ -6,7 +6,7 @@ use crate::history::{Machine, Server};
 /// A directed link between two machines.
 pub type Link = (Machine, Machine);
 
-/// All links between the one side and the other, in both directions.
+/// Returns all links between the two sides, in both directions.
 pub(super) fn between(one: &[Machine], other: &[Machine]) -> Vec<Link> {
     one.iter().flat_map(|one| other.iter().flat_map(|other| [(*one, *other), (*other, *one)])).collect()
 }

@@ -23,11 +23,11 @@ const DEADLINE: Duration = Duration::from_secs(8);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 /// The time after which the operator gives up an optional change.
-const PATIENCE: Duration = Duration::from_secs(40);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// The time for a removed server to learn of its removal, before it is switched off.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
 /// The interval at which the operator reads the servers' alarms.
-const NOTICES_AFTER: Duration = Duration::from_secs(5);
+const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of members.
 const MEMBERS_MAX: usize = 7;
 /// Minimum number of voters.
@@ -57,7 +57,7 @@ struct MembershipView {
 impl MembershipView {
     /// Returns true if a majority of `voters` has intact disks. The cluster then still has all
     /// acknowledged writes, and can commit.
-    fn can_bear(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
+    fn has_intact_majority(&self, voters: &BTreeSet<u64>, lost: &BTreeSet<u64>) -> bool {
         voters.difference(lost).count() > voters.len() / 2
     }
 }
@@ -105,7 +105,7 @@ impl Operator {
         let mut view = self.view();
         let mut lost = view.lost.clone();
         let new = lost.insert(id);
-        let may = new && !view.unsure && view.can_bear(&view.voters, &lost);
+        let may = new && !view.unsure && view.has_intact_majority(&view.voters, &lost);
         if may {
             view.lost = lost;
         }
@@ -186,7 +186,7 @@ impl Operator {
     /// Adds `newcomer` as a voter or learner and removes `leaver`, step by step. Returns false if
     /// the operator gave up. With `insist`, it never gives up.
     async fn bring(&self, newcomer: Option<(u64, bool)>, leaver: Option<u64>, insist: bool) -> bool {
-        let until = self.world.recorder().now() + u64::try_from(PATIENCE.as_nanos()).unwrap_or(u64::MAX);
+        let until = self.world.recorder().now() + u64::try_from(CHANGE_TIMEOUT.as_nanos()).unwrap_or(u64::MAX);
         let mut removals = 0;
         loop {
             if let Some(members) = self.members().await {
@@ -255,9 +255,9 @@ impl Operator {
             let mut voters = view.voters.clone();
             let votes = voters.remove(&id);
             // A learner may leave at any time.
-            !votes || (voters.len() >= VOTERS_MIN && view.can_bear(&voters, &view.lost))
+            !votes || (voters.len() >= VOTERS_MIN && view.has_intact_majority(&voters, &view.lost))
         };
-        bears && self.bring(None, Some(id), false).await && self.farewell(id).await
+        bears && self.bring(None, Some(id), false).await && self.shut_down(id).await
     }
 
     /// Replaces a server by a new one. Returns true on success.
@@ -271,13 +271,13 @@ impl Operator {
             let view = self.view();
             let mut voters = view.voters.clone();
             voters.remove(&id);
-            view.can_bear(&voters, &view.lost)
+            view.has_intact_majority(&voters, &view.lost)
         };
         if !bears {
             return false;
         }
         let newcomer = self.world.new_server();
-        self.bring(Some((newcomer, true)), Some(id), false).await && self.farewell(id).await
+        self.bring(Some((newcomer, true)), Some(id), false).await && self.shut_down(id).await
     }
 
     /// Replaces a server that lost its disk, however long that takes. [`Operator::may_lose`] must
@@ -302,7 +302,7 @@ impl Operator {
     /// Empties the disk of each server that reports a quarantine, for as long as the world lasts.
     pub async fn end_quarantines(&self) {
         loop {
-            tokio::time::sleep(NOTICES_AFTER).await;
+            tokio::time::sleep(ALARM_POLL_INTERVAL).await;
             for id in self.world.servers().into_iter().filter(|id| self.world.has_alarm(*id, AlarmKind::Quarantined)) {
                 hit(marks::QUARANTINED);
                 self.world.lose_disk(id);
@@ -330,8 +330,8 @@ impl Operator {
     }
 
     /// Switches off a server that has left.
-    async fn farewell(&self, id: u64) -> bool {
-        tokio::time::sleep(FAREWELL).await;
+    async fn shut_down(&self, id: u64) -> bool {
+        tokio::time::sleep(SHUTDOWN_DELAY).await;
         self.view().lost.insert(id);
         self.world.retire(id);
         true

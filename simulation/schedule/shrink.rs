@@ -19,8 +19,8 @@ pub struct Shrink<'a> {
 }
 
 impl<'a> Shrink<'a> {
-    /// Returns the smallest failing schedule found, and the number of candidates run. Calls `on_progress`
-    /// for each improvement.
+    /// Returns the smallest failing schedule found, and the number of candidates run. Calls
+    /// `on_progress` for each improvement.
     pub fn run(
         failing: Schedule,
         tries_max: u32,

@@ -14,7 +14,7 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// Maximum wait for abandoned sessions to expire: the longest TTL, plus the time that a change of
 /// leaders adds.
-const STILL_MAX: Duration = Duration::from_secs(40);
+const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(40);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// The number of keys in one page of the final read.
 const PAGE: u32 = 200;
@@ -41,7 +41,7 @@ pub(super) async fn record_keyspace(testbed: &Testbed) -> Result<u64, String> {
     let there = testbed.clone();
     let read = testbed.on_client(machine, async move {
         let client = there.client(&up, DEADLINE)?;
-        still(&client).await;
+        await_session_ends(&client).await;
         let (found, revision) = whole_keyspace(&client).await?;
         there.recorder().last(found, revision);
         Ok(revision)
@@ -49,8 +49,8 @@ pub(super) async fn record_keyspace(testbed: &Testbed) -> Result<u64, String> {
     read.await
 }
 
-/// Waits until all sessions have ended, at most for `STILL_MAX`.
-async fn still(client: &Client) {
+/// Waits until all sessions have ended, at most for `EXPIRY_WAIT_MAX`.
+async fn await_session_ends(client: &Client) {
     let waiting = async {
         loop {
             match client.sessions().list(0, 1).await {
@@ -61,7 +61,7 @@ async fn still(client: &Client) {
     };
     // A timeout isn't an error here. The checkers report sessions that should have expired, if
     // those still hold claims.
-    drop(tokio::time::timeout(STILL_MAX, waiting).await);
+    drop(tokio::time::timeout(EXPIRY_WAIT_MAX, waiting).await);
 }
 
 /// Reads all keys linearizably at one revision, including claims, and retries after errors.

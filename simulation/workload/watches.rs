@@ -18,17 +18,17 @@ pub(super) async fn watcher(mut worker: Worker) {
     // After this many watches, the worker opens one that stays open until the world ends.
     let mut before_the_last = worker.chance(0.4).then(|| draw::count(&mut worker.rng, 1, 6));
     while !worker.stopped() {
-        let wish = match resume.take() {
-            Some(wish) => wish,
-            None => wish(&mut worker),
+        let plan = match resume.take() {
+            Some(plan) => plan,
+            None => plan(&mut worker),
         };
         let enduring = before_the_last == Some(1);
         before_the_last = before_the_last.map(|number| number.saturating_sub(1));
         let slow_ms = if worker.chance(0.25) { worker.time(10.0, 15_000.0).as_millis() as f64 } else { 0.0 };
-        let next = watch(&mut worker, &wish, enduring, slow_ms).await;
+        let next = watch(&mut worker, &plan, enduring, slow_ms).await;
         // Usually resume the dropped watch at the revision where it stopped.
         if next > 0 && worker.chance(0.7) {
-            resume = Some(WatchPlan { from: next, snapshot: false, ..wish });
+            resume = Some(WatchPlan { from: next, snapshot: false, ..plan });
         }
         let pause = worker.time(1.0, 3_000.0);
         worker.stop().sleep(pause).await;
@@ -44,7 +44,7 @@ struct WatchPlan {
     progress: Option<Duration>,
 }
 
-fn wish(worker: &mut Worker) -> WatchPlan {
+fn plan(worker: &mut Worker) -> WatchPlan {
     let prefix = match worker.below(6) {
         0 => worker.key(),
         1 => String::new(),
@@ -57,7 +57,7 @@ fn wish(worker: &mut Worker) -> WatchPlan {
         0..3 => (0, false),
         3..5 => (0, true),
         5..7 => (seen.saturating_sub(draw::count(&mut worker.rng, 1, 500)).max(1), false),
-        // This revision may be compacted by now.
+        // Start at any past revision, which may have been compacted by now.
         7 => (worker.rng.random_range(1..=seen.max(1)), false),
         _ => (seen + draw::count(&mut worker.rng, 1, 30), false),
     };
@@ -67,22 +67,22 @@ fn wish(worker: &mut Worker) -> WatchPlan {
 
 /// Watches for a while, or to the end. Returns the revision at which to resume, or 0 if that is
 /// unknown.
-async fn watch(worker: &mut Worker, wish: &WatchPlan, enduring: bool, slow_ms: f64) -> u64 {
-    let mut options = WatchOptions::prefix(&wish.prefix);
-    if wish.from > 0 {
-        options = options.from_revision(wish.from);
+async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f64) -> u64 {
+    let mut options = WatchOptions::prefix(&plan.prefix);
+    if plan.from > 0 {
+        options = options.from_revision(plan.from);
     }
-    if wish.snapshot {
+    if plan.snapshot {
         options = options.snapshot();
     }
-    if let Some(progress) = wish.progress {
+    if let Some(progress) = plan.progress {
         options = options.progress(progress);
     }
     let client = match worker.any_server() {
         Some(server) if worker.chance(0.5) => worker.at(server),
         _ => worker.client(),
     };
-    let open = worker.recorder().watch(worker.me(), &wish.prefix, wish.from, wish.snapshot);
+    let open = worker.recorder().watch(worker.me(), &plan.prefix, plan.from, plan.snapshot);
     let watcher = match client.watch(options).await {
         Ok(watcher) => watcher,
         Err(error) => {

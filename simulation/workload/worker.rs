@@ -236,7 +236,8 @@ impl Worker {
                 action,
                 open,
                 |session| Answer::Session { id: session.id() },
-                // An unanswered attempt may have opened a session.
+                // After an unanswered attempt, the outcome is unknown: that attempt may have opened
+                // a session.
                 |error| ended::pursued(error, attempts.all_answered()),
             )
             .await;

@@ -24,7 +24,7 @@ impl RedisKeys {
     /// Records the changes of the next entry, which led to this state.
     pub(super) fn follow(&mut self, recorder: &Recorder, index: u64, outcome: &Outcome, state: &State) {
         let record = |key, stored| recorder.add(|history| history.redis.states.push(KeyState { index, key, stored }));
-        // An entry can delete a key and create it again.
+        // Record deletions first, since an entry can delete a key and create it again.
         for version in outcome.changes.iter().flat_map(|change| &change.events).map(|event| event.version()) {
             if let Some(key) = name(&version.key).filter(|key| version.deleted && self.0.remove(key).is_some()) {
                 record(key, None);

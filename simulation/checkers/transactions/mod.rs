@@ -113,7 +113,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 /// Returns the writes of each revision in the log.
 fn revisions(facts: &Facts<'_>) -> BTreeMap<u64, Written> {
-    // Revision 0 is empty.
+    // Start with revision 0, which has no writes.
     let mut revisions = BTreeMap::from([(0, Written::new())]);
     for entry in facts.history.entries.values() {
         for gone in entry.changes.iter().filter(|version| version.value.is_none()) {

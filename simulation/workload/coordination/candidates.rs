@@ -18,7 +18,7 @@ use crate::{
 
 /// The election in which all candidates have priorities and yield.
 const CONTEST: &str = "p/0";
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const TTL: Duration = Duration::from_secs(2);
 
 struct Candidacy<'a> {
@@ -87,14 +87,14 @@ impl Candidacy<'_> {
                 drop(latch.step_down().await);
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 
     async fn with_lock(&self) {
         loop {
             let since = self.worker.recorder().now();
             let Ok(guard) = self.client.lock(&self.election).priority(self.priority).ttl(TTL).acquire().await else {
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
                 continue;
             };
             let token = guard.token();
@@ -118,7 +118,7 @@ impl Candidacy<'_> {
                     let leading = Leading { at: recorder.now(), priority, token };
                     recorder.add(|history| history.coordination.leading.push(leading));
                 }
-                sleep(LOOK_EVERY).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         tokio::select! {

@@ -77,7 +77,7 @@ async fn one_turn(worker: &mut Worker, session: Option<&Session>) {
     }
 }
 
-/// A worker that never gives up a set, until the calm period is over.
+/// A worker that waits for each set without a timeout. It runs until the calm period is over.
 pub(in crate::workload) async fn patient_set_locker(mut worker: Worker) {
     let over = worker.common.calm_over.clone();
     while !over.stopped() {

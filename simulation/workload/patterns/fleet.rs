@@ -84,7 +84,7 @@ async fn supervise(environment: Arc<Environment>, machine: ClientId, pattern: Pa
             });
             tokio::select! {
                 biased;
-                // An error means that the machine was switched off.
+                // Ignore the process's result: it fails only if its machine was switched off.
                 _ = life => {}
                 true = outdated => {
                     world.switch_client(machine, false);

@@ -1,4 +1,5 @@
-//! Works on shares, and trusts the pattern to drop the work when its lease ends.
+//! Works on shares without checking the lease, and relies on the pattern to cancel the work when
+//! the lease ends.
 
 use ringfence_patterns::{Shards, Share};
 

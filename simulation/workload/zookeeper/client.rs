@@ -28,7 +28,7 @@ use crate::{
     world::zookeeper_address,
 };
 
-/// A node whose children are ephemeral. Only the ends of their sessions delete them.
+/// A node whose children are ephemeral. They are deleted only when their sessions end.
 pub(super) const GROUP: &str = "/group";
 const TIMEOUT_MS: u64 = 4_500;
 const PING_AFTER: Duration = Duration::from_millis(TIMEOUT_MS / 3);

@@ -76,7 +76,7 @@ fn comparison(Compare { span, relation, target, .. }: Compare) -> pb::Compare {
         Target::ModRevision(revision) => (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision.cast_signed()))),
         Target::Version(version) => (CompareTarget::Version, Some(TargetUnion::Version(version.cast_signed()))),
         Target::Session(session) => (CompareTarget::Lease, Some(TargetUnion::Lease(session.cast_signed()))),
-        // etcd has no such comparison, so none is drawn for it.
+        // etcd has no such comparison, so this case is never drawn for etcd's API.
         Target::Holds(_) => (CompareTarget::Version, None),
     };
     let (key, range_end) = keys(span);

@@ -19,7 +19,8 @@ pub(super) enum Way {
     Etcd,
 }
 
-/// The keys are few, so that transactions conflict. Some are nested, so that paths have children.
+/// The keys of all transactions. They are few, so that transactions conflict. Some are nested, so
+/// that paths have children.
 const KEYS: [&str; 7] = ["t/0", "t/0/a", "t/0/a/b", "t/1", "t/2/a", "t/2/b", "t/3"];
 /// Paths with children.
 const PATHS: [&str; 3] = ["t", "t/0", "t/2"];
