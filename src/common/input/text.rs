@@ -171,7 +171,7 @@ mod tests {
         }
         let two = sections(format!("{marked}{marked}").as_bytes());
         assert_eq!(two, [&wanted[..], &wanted[..]].concat(), "files that were put together");
-        let told = [b"friendlyName: M\xfcller\n".as_slice(), clean.as_bytes()].concat();
-        assert_eq!(sections(&told)[1..], wanted);
+        let annotated = [b"friendlyName: M\xfcller\n".as_slice(), clean.as_bytes()].concat();
+        assert_eq!(sections(&annotated)[1..], wanted);
     }
 }

@@ -77,7 +77,7 @@ pub struct Issuer {
     /// Counts the changes of the keys.
     generation: AtomicU64,
     /// The time at which the file was last read, in seconds since 1970.
-    looked: AtomicU64,
+    checked_at: AtomicU64,
 }
 
 #[derive(Default)]
@@ -140,7 +140,7 @@ impl Issuer {
             allowed: ALGORITHMS.to_vec(),
             keys: Mutex::default(),
             generation: AtomicU64::new(0),
-            looked: AtomicU64::new(now()),
+            checked_at: AtomicU64::new(now()),
         }
     }
 
@@ -217,7 +217,7 @@ impl Issuer {
     /// Returns how often the keys have changed. Reads the file at most once a second.
     pub fn generation(&self) -> u64 {
         let now = now();
-        if self.looked.swap(now, Ordering::Relaxed) != now {
+        if self.checked_at.swap(now, Ordering::Relaxed) != now {
             self.reload();
         }
         self.generation.load(Ordering::Acquire)

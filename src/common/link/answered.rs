@@ -22,7 +22,7 @@ use tonic::Status;
 
 use crate::{
     Frames, Wire,
-    frames::{ROOM_BYTES, TOGETHER_BYTES},
+    frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
 };
 
 /// The limits that the accepting side applies to the side that dialled.
@@ -36,7 +36,7 @@ pub struct Rules<Come> {
     pub silence_max: Option<Duration>,
 }
 
-/// Passes the incoming messages to `tell`, and sends the stream that it returns until that ends,
+/// Passes the incoming messages to `respond`, and sends the stream that it returns until that ends,
 /// all in one task. If the peer closes its side, it counts as gone, and waits for no more answers.
 ///
 /// # Errors
@@ -44,7 +44,7 @@ pub struct Rules<Come> {
 pub async fn answer<W, Come, Sent, S>(
     wire: W,
     rules: Rules<Come>,
-    tell: impl FnOnce(Asked<W, Come, Sent>) -> S,
+    respond: impl FnOnce(Asked<W, Come, Sent>) -> S,
 ) -> Result<(), Status>
 where
     W: Wire,
@@ -54,12 +54,12 @@ where
 {
     let (reading, writing) = tokio::io::split(wire);
     let asked = Arc::new(AtomicBool::new(false));
-    let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), ROOM_BYTES);
-    let vigil = rules.silence_max.map(Vigil::new);
-    let said = tell(Asked { messages, is_question: rules.is_question, asked: asked.clone(), vigil });
+    let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), BUFFER_BYTES);
+    let silence = rules.silence_max.map(SilenceDetector::new);
+    let said = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
     // The code that builds the outgoing messages limits their size.
-    let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Come>::new(usize::MAX), ROOM_BYTES);
-    writing.set_backpressure_boundary(TOGETHER_BYTES);
+    let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Come>::new(usize::MAX), BUFFER_BYTES);
+    writing.set_backpressure_boundary(WRITE_BATCH_BYTES);
     Answered { said, asked }.map(Ok).forward(writing).await
 }
 
@@ -68,7 +68,7 @@ pub struct Asked<W, Come, Sent> {
     messages: FramedRead<ReadHalf<W>, Frames<Sent, Come>>,
     is_question: fn(&Come) -> bool,
     asked: Arc<AtomicBool>,
-    vigil: Option<Vigil>,
+    silence: Option<SilenceDetector>,
 }
 
 impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
@@ -76,8 +76,8 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while let Poll::Ready(message) = self.messages.poll_next_unpin(context) {
-            if let Some(vigil) = &mut self.vigil {
-                vigil.heard = true;
+            if let Some(silence) = &mut self.silence {
+                silence.heard = true;
             }
             match &message {
                 // No wake-up is needed: `Answered` polls this stream, and checks the flag
@@ -87,7 +87,7 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
                 Some(_) => return Poll::Ready(message),
             }
         }
-        if self.vigil.as_mut().is_some_and(|vigil| vigil.is_alone(context)) {
+        if self.silence.as_mut().is_some_and(|silence| silence.is_alone(context)) {
             return Poll::Ready(Some(Err(Status::deadline_exceeded("the other side says nothing"))));
         }
         Poll::Pending
@@ -95,21 +95,21 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
 }
 
 /// Detects a silent peer, by checking twice in each `silence_max` whether anything arrived.
-struct Vigil {
+struct SilenceDetector {
     heard: bool,
-    looks: Interval,
+    checks: Interval,
 }
 
-impl Vigil {
+impl SilenceDetector {
     fn new(silence_max: Duration) -> Self {
         let pause = silence_max / 2;
-        let mut looks = interval_at(Instant::now() + pause, pause);
-        looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { heard: true, looks }
+        let mut checks = interval_at(Instant::now() + pause, pause);
+        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        Self { heard: true, checks }
     }
 
     fn is_alone(&mut self, context: &mut Context<'_>) -> bool {
-        while self.looks.poll_tick(context).is_ready() {
+        while self.checks.poll_tick(context).is_ready() {
             if !mem::take(&mut self.heard) {
                 return true;
             }

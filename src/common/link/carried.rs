@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::{
     Frames, Wire,
-    frames::{ROOM_BYTES, TOGETHER_BYTES},
+    frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
 };
 
 /// Sends messages and yields the incoming ones, in the task that polls it. It ends at the first
@@ -33,8 +33,8 @@ where
     Sent: Message,
     Come: Message + Default,
 {
-    let mut wire = Framed::with_capacity(wire, frames, ROOM_BYTES);
-    wire.set_backpressure_boundary(TOGETHER_BYTES);
+    let mut wire = Framed::with_capacity(wire, frames, BUFFER_BYTES);
+    wire.set_backpressure_boundary(WRITE_BATCH_BYTES);
     Carried { wire, messages: Some(messages), closed: false }
 }
 

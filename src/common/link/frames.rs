@@ -8,10 +8,10 @@ use tokio_util::codec::{Decoder, Encoder};
 use tonic::Status;
 
 /// Messages that are ready together leave in one write, up to about this size.
-pub(crate) const TOGETHER_BYTES: usize = 8 << 10;
+pub(crate) const WRITE_BATCH_BYTES: usize = 8 << 10;
 /// The initial size of a link's read and write buffers. It is small because a server cycles through
 /// thousands of links, whose buffers should stay in the CPU's cache.
-pub(crate) const ROOM_BYTES: usize = 1 << 10;
+pub(crate) const BUFFER_BYTES: usize = 1 << 10;
 
 /// The codec for outgoing (`Sent`) and incoming (`Come`) messages.
 pub struct Frames<Sent, Come> {
@@ -53,7 +53,7 @@ impl<Sent, Come: Message + Default> Decoder for Frames<Sent, Come> {
 
     fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Come>, Status> {
         let Some(stated) = bytes.first_chunk().copied().map(u32::from_be_bytes) else {
-            bytes.reserve(ROOM_BYTES);
+            bytes.reserve(BUFFER_BYTES);
             return Ok(None);
         };
         let length = usize::try_from(stated).unwrap_or(usize::MAX);
@@ -66,16 +66,25 @@ impl<Sent, Come: Message + Default> Decoder for Frames<Sent, Come> {
             return Ok(None);
         }
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::FrameReadTwice) && bytes.len() > whole {
-            self.again = !self.again;
-            if self.again {
-                let message = Come::decode(&bytes[size_of::<u32>()..whole]);
-                return message.map(Some).map_err(|error| Status::invalid_argument(error.to_string()));
-            }
-        }
+        ringfence_probes::plant!(FrameReadTwice if bytes.len() > whole && self.repeats() => return peek(&bytes[..whole]));
         let mut frame = bytes.split_to(whole).freeze();
         frame.advance(size_of::<u32>());
         let message = Come::decode(frame).map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Some(message))
     }
+}
+
+#[cfg(madsim)]
+impl<Sent, Come> Frames<Sent, Come> {
+    /// For the planted bug: returns true at every other call.
+    fn repeats(&mut self) -> bool {
+        self.again = !self.again;
+        self.again
+    }
+}
+
+/// For the planted bug: decodes a frame without consuming it.
+#[cfg(madsim)]
+fn peek<M: Message + Default>(frame: &[u8]) -> Result<Option<M>, Status> {
+    M::decode(&frame[size_of::<u32>()..]).map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
 }

@@ -10,75 +10,33 @@
 pub mod build_info;
 mod certificates;
 mod histogram;
+mod numbers;
 pub mod process;
 mod recent;
 mod requests;
 mod table;
 mod text;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 pub use self::{
     certificates::{CERTIFICATES, Certificate, Certificates, Port},
     histogram::{Bounds, Histogram},
+    numbers::{Counter, Gauge},
     recent::Recent,
     requests::{CODES, ETCD, GRPC, HTTP, LINK, Method, Outcome, REDIS, Requests, ZOOKEEPER, writes_failed},
     table::Table,
     text::Text,
 };
 
-/// A number that only grows.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
-
-impl Counter {
-    /// Adds one.
-    pub fn add_one(&self) {
-        self.add(1);
-    }
-
-    /// Adds `more`.
-    pub fn add(&self, more: u64) {
-        self.0.fetch_add(more, Ordering::Relaxed);
-    }
-
-    /// Returns the count.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-/// A number that goes up and down.
-#[derive(Debug, Default)]
-pub struct Gauge(AtomicU64);
-
-impl Gauge {
-    /// Adds one.
-    pub fn add_one(&self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Subtracts one.
-    pub fn take_one(&self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    /// Returns the current value.
-    pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// Watches that clients have here.
-pub static WATCHES: Gauge = Gauge(AtomicU64::new(0));
+pub static WATCHES: Gauge = Gauge::new();
 /// Watches that read history, because they started at a past revision or fell behind.
-pub static WATCHES_BEHIND: Gauge = Gauge(AtomicU64::new(0));
+pub static WATCHES_BEHIND: Gauge = Gauge::new();
 /// Connected Redis clients.
-pub static REDIS_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
+pub static REDIS_CONNECTIONS: Gauge = Gauge::new();
 /// Connected ZooKeeper clients.
-pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge(AtomicU64::new(0));
+pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge::new();
 /// Watches of ZooKeeper clients.
-pub static ZOOKEEPER_WATCHES: Gauge = Gauge(AtomicU64::new(0));
+pub static ZOOKEEPER_WATCHES: Gauge = Gauge::new();
 /// How long writes wait in the queue, by purpose.
 pub static WRITE_QUEUE: Table<Histogram> = Table::new();
 /// Requests per entry.
@@ -99,9 +57,9 @@ pub static LOCK_WAIT: Histogram = Histogram::new(&Bounds::LOCK);
 pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
 
 /// Spans that a collector accepted.
-pub static SPANS_SENT: Counter = Counter(AtomicU64::new(0));
+pub static SPANS_SENT: Counter = Counter::new();
 /// Spans dropped because the collector didn't accept them, or there were too many.
-pub static SPANS_DROPPED: Counter = Counter(AtomicU64::new(0));
+pub static SPANS_DROPPED: Counter = Counter::new();
 
 static REFUSALS: Table<Counter> = Table::new();
 

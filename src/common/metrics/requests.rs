@@ -60,7 +60,7 @@ impl Outcome {
 /// The requests of one protocol.
 #[derive(Debug)]
 pub struct Requests {
-    door: &'static str,
+    protocol: &'static str,
     methods: Table<Method>,
 }
 
@@ -151,7 +151,7 @@ const WRITES: [(&Requests, &[&str]); 6] = [
 /// Counts the writes that failed, timed out or were abandoned by their client, for example without
 /// a leader or a majority, or under overload.
 pub fn writes_failed() -> u64 {
-    let methods = WRITES.iter().flat_map(|(door, methods)| methods.iter().filter_map(|method| door.of(method)));
+    let methods = WRITES.iter().flat_map(|(protocol, methods)| methods.iter().filter_map(|method| protocol.of(method)));
     let failed = [Outcome::Failed, Outcome::Timeout, Outcome::Cancelled];
     methods
         .flat_map(|method| failed.iter().filter_map(|outcome| method.outcomes.get(*outcome as usize)))
@@ -160,13 +160,13 @@ pub fn writes_failed() -> u64 {
 }
 
 impl Requests {
-    const fn new(door: &'static str) -> Self {
-        Self { door, methods: Table::new() }
+    const fn new(protocol: &'static str) -> Self {
+        Self { protocol, methods: Table::new() }
     }
 
     /// Returns the protocol's label value.
     pub fn door(&self) -> &'static str {
-        self.door
+        self.protocol
     }
 
     /// Whether a request for this method was answered before.
@@ -213,18 +213,22 @@ impl Requests {
 }
 
 pub(crate) fn write(text: &mut Text) {
-    let doors = [&LINK, &GRPC, &ETCD, &HTTP, &ZOOKEEPER, &REDIS];
-    let methods = || doors.iter().flat_map(|door| door.methods.rows().map(|(name, method)| (door.door, name, method)));
+    let protocols = [&LINK, &GRPC, &ETCD, &HTTP, &ZOOKEEPER, &REDIS];
+    let methods = || {
+        protocols
+            .iter()
+            .flat_map(|protocol| protocol.methods.rows().map(|(name, method)| (protocol.protocol, name, method)))
+    };
     text.family("requests_total", "counter", "Requests that have ended, by door, method and outcome.");
-    for (door, name, method) in methods() {
+    for (protocol, name, method) in methods() {
         for ((_, outcome), count) in Outcome::ALL.iter().zip(&method.outcomes) {
-            let labels = [("door", door), ("method", name), ("outcome", *outcome)];
+            let labels = [("door", protocol), ("method", name), ("outcome", *outcome)];
             text.sample("requests_total", &labels, count.get());
         }
     }
     text.family("request_duration_seconds", "histogram", "From a request to the end of its answer.");
-    for (door, name, method) in methods() {
-        text.histogram("request_duration_seconds", &[("door", door), ("method", name)], &method.times);
+    for (protocol, name, method) in methods() {
+        text.histogram("request_duration_seconds", &[("door", protocol), ("method", name)], &method.times);
     }
 }
 
@@ -247,10 +251,10 @@ mod tests {
 
     #[test]
     fn a_request_counts_once_by_outcome_and_once_by_time() {
-        static DOOR: Requests = Requests::new("test");
-        DOOR.ended("Kv/Put", Outcome::Failed, Duration::from_millis(3));
-        assert!(DOOR.knows("Kv/Put") && !DOOR.knows("Kv/Range"));
-        let method = DOOR.methods.row("Kv/Put");
+        static PROTOCOL: Requests = Requests::new("test");
+        PROTOCOL.ended("Kv/Put", Outcome::Failed, Duration::from_millis(3));
+        assert!(PROTOCOL.knows("Kv/Put") && !PROTOCOL.knows("Kv/Range"));
+        let method = PROTOCOL.methods.row("Kv/Put");
         assert_eq!(method.outcomes.each_ref().map(Counter::get), [0, 0, 1, 0, 0]);
         assert_eq!(method.times.cumulated().last().map(|(_, count)| count), Some(1));
         assert_eq!(method.ended_by_code(), [0; CODES.len()], "it was no call of gRPC");
@@ -258,12 +262,12 @@ mod tests {
 
     #[test]
     fn a_call_counts_by_its_code_and_a_stream_while_it_is_open() {
-        static DOOR: Requests = Requests::new("test");
-        DOOR.stream_begun("Watch/Watch");
-        let method = DOOR.of("Watch/Watch").unwrap();
+        static PROTOCOL: Requests = Requests::new("test");
+        PROTOCOL.stream_begun("Watch/Watch");
+        let method = PROTOCOL.of("Watch/Watch").unwrap();
         assert_eq!((method.open(), method.ended_by_code()), (1, [0; CODES.len()]));
-        DOOR.stream_ended("Watch/Watch");
-        DOOR.call_ended("Watch/Watch", 14, Duration::ZERO);
+        PROTOCOL.stream_ended("Watch/Watch");
+        PROTOCOL.call_ended("Watch/Watch", 14, Duration::ZERO);
         let unavailable = CODES.iter().position(|code| *code == "Unavailable").unwrap();
         assert_eq!((method.open(), method.ended_by_code()[unavailable]), (0, 1));
         assert_eq!(method.outcomes.each_ref().map(Counter::get), [0, 0, 1, 0, 0]);

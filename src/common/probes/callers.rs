@@ -38,8 +38,8 @@ impl Caller {
     /// Creates a caller of this server, and the handle to send with its request.
     #[must_use]
     pub fn to(server: u64) -> (Self, Line) {
-        let (gone, told) = oneshot::channel();
-        let line = async move { told.await.unwrap_or(Farewell::Silent) };
+        let (gone, receiver) = oneshot::channel();
+        let line = async move { receiver.await.unwrap_or(Farewell::Silent) };
         (Self { to: server, gone: Some(gone) }, Line(line.boxed().shared()))
     }
 
@@ -48,12 +48,12 @@ impl Caller {
     pub async fn waits_for<T, E>(mut self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let answer = call.await;
         if answer.is_ok() {
-            self.tell(Farewell::Answered);
+            self.notify(Farewell::Answered);
         }
         answer
     }
 
-    fn tell(&mut self, farewell: Farewell) {
+    fn notify(&mut self, farewell: Farewell) {
         if let Some(gone) = self.gone.take() {
             // Sending fails if the call was never made.
             let _ = gone.send(farewell);
@@ -64,7 +64,7 @@ impl Caller {
 impl Drop for Caller {
     fn drop(&mut self) {
         if self.gone.is_some() {
-            self.tell(match fate(Message { kind: "reset", from: 0, to: self.to }) {
+            self.notify(match fate(Message { kind: "reset", from: 0, to: self.to }) {
                 Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer => Farewell::After(Duration::ZERO),
                 Fate::Delay(late) => Farewell::After(late),
                 Fate::Lose | Fate::Hang => Farewell::Silent,

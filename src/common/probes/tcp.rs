@@ -206,7 +206,7 @@ impl AsyncRead for TcpStream {
 
 impl AsyncWrite for TcpStream {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        let room = {
+        let space = {
             let mut state = self.outgoing.state.lock();
             if state.ended {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
@@ -215,14 +215,14 @@ impl AsyncWrite for TcpStream {
                 // The writer doesn't know yet that the reader has gone.
                 return Poll::Ready(Ok(bytes.len()));
             }
-            let room = WINDOW_BYTES.saturating_sub(state.unread);
-            if room == 0 {
+            let space = WINDOW_BYTES.saturating_sub(state.unread);
+            if space == 0 {
                 state.writer = Some(context.waker().clone());
                 return Poll::Pending;
             }
-            room
+            space
         };
-        let sent = bytes.len().min(room);
+        let sent = bytes.len().min(space);
         let bytes = Bytes::copy_from_slice(&bytes[..sent]);
         if sent > 1 && random::<u8>().is_multiple_of(SPLIT) {
             self.send(bytes.slice(..sent / 2));

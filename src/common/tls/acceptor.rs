@@ -110,15 +110,15 @@ impl Acceptor {
             Ok(Ok(None)) => Why::Untrusted(words::PLAIN.to_owned()),
             Ok(Err(error)) => {
                 let (ca, lacks) = (self.renewed.group().ca_name(), self.renewed.lacks());
-                words::judge(&error, Side::Serving { ca: &ca, lacks: lacks.as_deref() })
+                words::explain(&error, Side::Serving { ca: &ca, lacks: lacks.as_deref() })
             }
             Err(_) => Why::Broken("no handshake in time".to_owned()),
         };
-        self.tell(peer, why);
+        self.log_failure(peer, why);
         None
     }
 
-    fn tell(&self, peer: SocketAddr, why: Why) {
+    fn log_failure(&self, peer: SocketAddr, why: Why) {
         match why {
             Why::Untrusted(why) if self.may_warn() => tracing::warn!(%peer, why, "a TLS handshake was refused"),
             Why::Untrusted(why) => tracing::debug!(%peer, why, "a TLS handshake was refused"),

@@ -58,11 +58,11 @@ pub enum ConnectFailure {
 pub struct Connector {
     renewed: Arc<Renewed<ClientConfig>>,
     name: Option<ServerName<'static>>,
-    told: Option<Told>,
+    logged: Option<Logged>,
 }
 
 /// The last warning for each address, and its time.
-type Told = Arc<Mutex<HashMap<String, (String, Instant)>>>;
+type Logged = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
 impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -82,13 +82,13 @@ impl Connector {
             server_name(name).ok_or(TlsError::Form { file: format!("the server name {name:?}"), why })
         };
         let name = name.map(of_name).transpose()?;
-        Ok(Self { renewed: Arc::new(Renewed::new(group, false, config)?), name, told: None })
+        Ok(Self { renewed: Arc::new(Renewed::new(group, false, config)?), name, logged: None })
     }
 
     /// Makes the connector log a warning when a certificate problem prevents a connection.
     #[must_use]
     pub fn telling(mut self) -> Self {
-        self.told = Some(Told::default());
+        self.logged = Some(Logged::default());
         self
     }
 
@@ -106,7 +106,7 @@ impl Connector {
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
         let stream = host.reach().await?;
         let shaken = TlsConnector::from(config).connect(host.name.clone(), stream).await;
-        shaken.map_err(|error| self.judge(&error, &host.name.to_str()))
+        shaken.map_err(|error| self.explain(&error, &host.name.to_str()))
     }
 
     async fn connect(self, uri: Uri) -> Result<Dialled, ConnectFailure> {
@@ -119,32 +119,32 @@ impl Connector {
         };
         let failure = match dialled.await {
             Ok(greeted) => return Ok(TokioIo::new(greeted)),
-            Err(error) => self.judge(&error, &host.name.to_str()),
+            Err(error) => self.explain(&error, &host.name.to_str()),
         };
         if let ConnectFailure::Untrusted(why) = &failure {
-            self.tell(&format!("{}:{}", host.host, host.port), why);
+            self.log_failure(&format!("{}:{}", host.host, host.port), why);
         }
         Err(failure)
     }
 
-    fn judge(&self, error: &io::Error, host: &str) -> ConnectFailure {
+    fn explain(&self, error: &io::Error, host: &str) -> ConnectFailure {
         let (group, lacks) = (self.renewed.group(), self.renewed.lacks());
         let presents = group.identity.is_some();
         let side = Side::Dialling { host, ca: &group.ca_name(), presents, lacks: lacks.as_deref() };
-        match words::judge(error, side) {
+        match words::explain(error, side) {
             Why::Untrusted(why) => ConnectFailure::Untrusted(why),
             Why::Broken(why) => ConnectFailure::Broken(why),
             Why::Closed => ConnectFailure::Broken("the server closed the connection".to_owned()),
         }
     }
 
-    fn tell(&self, address: &str, why: &str) {
-        let Some(told) = &self.told else { return };
-        let mut told = told.lock();
-        let lately = told.get(address).is_some_and(|(before, at)| before == why && at.elapsed() < WARNING_PAUSE);
-        if !lately {
-            told.insert(address.to_owned(), (why.to_owned(), Instant::now()));
-            drop(told);
+    fn log_failure(&self, address: &str, why: &str) {
+        let Some(logged) = &self.logged else { return };
+        let mut logged = logged.lock();
+        let is_repeat = logged.get(address).is_some_and(|(before, at)| before == why && at.elapsed() < WARNING_PAUSE);
+        if !is_repeat {
+            logged.insert(address.to_owned(), (why.to_owned(), Instant::now()));
+            drop(logged);
             tracing::warn!(address, why, "no TLS connection could be made");
         }
     }

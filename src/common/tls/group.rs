@@ -104,15 +104,6 @@ pub(crate) struct Contents {
 }
 
 impl Group {
-    /// Reads the files and checks that they have what [`Acceptor::new`](crate::Acceptor::new) and
-    /// [`Connector::new`](crate::Connector::new) need.
-    ///
-    /// # Errors
-    /// The first thing that is wrong.
-    pub fn check(&self) -> Result<(), TlsError> {
-        crate::material::make(self, &self.read()?).map(drop)
-    }
-
     pub(crate) fn read(&self) -> Result<Contents, TlsError> {
         let read = |source: Option<&Source>| source.map_or_else(|| Ok(Vec::new()), Source::read);
         Ok(Contents {

@@ -24,6 +24,17 @@ pub(crate) struct Material {
     pub(crate) expires: Option<UnixTime>,
 }
 
+impl Group {
+    /// Reads the files and checks that they have what [`Acceptor::new`](crate::Acceptor::new) and
+    /// [`Connector::new`](crate::Connector::new) need.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn check(&self) -> Result<(), TlsError> {
+        make(self, &self.read()?).map(drop)
+    }
+}
+
 /// Parses a group's files. Fails unless all of them are usable now.
 pub(crate) fn make(group: &Group, contents: &Contents) -> Result<Material, TlsError> {
     let now = UnixTime::now();
@@ -165,14 +176,14 @@ fn as_members_see_it(
 ) -> Result<(), String> {
     let Some((own, between)) = chain.split_first() else { return Ok(()) };
     let name = server_name(host).ok_or_else(|| format!("can't be for {host:?}, which is no host"))?;
-    let told = |error: Error| match error {
+    let describe = |error: Error| match error {
         Error::InvalidCertificate(error) => own_fault(&error, source, &Refused::new(own, between, roots)),
         other => format!("can't be checked: {other}"),
     };
     let verifier = verifiers::of_servers(roots).map_err(|error| error.to_string())?;
-    verifier.verify_server_cert(own, between, &name, &[], now).map_err(told)?;
+    verifier.verify_server_cert(own, between, &name, &[], now).map_err(describe)?;
     let verifier = verifiers::of_clients(roots).map_err(|error| error.to_string())?;
-    verifier.verify_client_cert(own, between, now).map_err(told)?;
+    verifier.verify_client_cert(own, between, now).map_err(describe)?;
     Ok(())
 }
 

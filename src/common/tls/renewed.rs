@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Minimum interval between reloads. Handshakes in between use the last result.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between reloads on a server without handshakes.
 const LOOK_TICK: Duration = Duration::from_secs(5);
 /// A server starts to warn this long before its certificate expires.
@@ -44,12 +44,12 @@ struct State<T> {
     expires: Option<UnixTime>,
     /// Flaws for which the other side may refuse this side's certificate.
     lacks: Option<Arc<str>>,
-    looked: Instant,
+    checked_at: Instant,
     /// Why the last reload failed, and whether that was logged.
     broken: Option<(TlsError, bool)>,
     warned: Option<Instant>,
     /// The certificate's expiry has been logged.
-    told_expired: bool,
+    logged_expiry: bool,
 }
 
 impl<T: Send + Sync + 'static> Renewed<T> {
@@ -66,10 +66,10 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             contents,
             expires: material.expires,
             lacks: lacks(&group, &material, serves),
-            looked: Instant::now(),
+            checked_at: Instant::now(),
             broken: None,
             warned: None,
-            told_expired: false,
+            logged_expiry: false,
         };
         Ok(Self { group, make, serves, state: Mutex::new(state) })
     }
@@ -94,7 +94,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             let this = self.clone();
             // Reload on a blocking thread, so that a hung disk doesn't stall the runtime. The
             // reload itself can't fail.
-            let _ = tokio::task::spawn_blocking(move || this.look()).await;
+            let _ = tokio::task::spawn_blocking(move || this.reload()).await;
         }
         self.now()
     }
@@ -110,15 +110,15 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             return false;
         }
         let mut state = self.state.lock();
-        let due = state.looked.elapsed() >= LOOK_PAUSE;
+        let due = state.checked_at.elapsed() >= RELOAD_PAUSE;
         if due {
-            state.looked = Instant::now();
+            state.checked_at = Instant::now();
         }
         due
     }
 
     /// Reloads the files, and uses their contents if they are new and valid.
-    pub(crate) fn look(&self) {
+    pub(crate) fn reload(&self) {
         let contents = match self.group.read() {
             Ok(contents) if contents == self.state.lock().contents => {
                 self.state.lock().broken = None;
@@ -138,7 +138,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
                 state.lacks = lacks;
                 state.broken = None;
                 state.warned = None;
-                state.told_expired = false;
+                state.logged_expiry = false;
                 drop(state);
                 let expires = expires.map_or_else(|| "never".to_owned(), date);
                 tracing::info!(
@@ -174,7 +174,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         let mut state = self.state.lock();
         let Some(expires) = state.expires else { return };
         let left = expires.as_secs().saturating_sub(UnixTime::now().as_secs());
-        let is_news = left == 0 && !std::mem::replace(&mut state.told_expired, true);
+        let is_news = left == 0 && !std::mem::replace(&mut state.logged_expiry, true);
         let lately = !is_news && state.warned.is_some_and(|warned| warned.elapsed() < EXPIRY_PAUSE);
         if lately || left >= EXPIRY_NEAR.as_secs() {
             return;

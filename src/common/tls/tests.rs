@@ -71,7 +71,7 @@ impl Files {
     }
 }
 
-fn told(group: &Group) -> String {
+fn error_of(group: &Group) -> String {
     group.check().unwrap_err().to_string()
 }
 
@@ -81,9 +81,13 @@ fn a_good_group_is_good_and_each_bad_file_is_named() {
     let good = files.good("node");
     assert_eq!(good.check(), Ok(()));
     let expired = files.sign("old", &["localhost"], (2001, 2002), &[]);
-    assert!(told(&expired).ends_with("old.pem expired at 2002-01-01T00:00:00Z; renew it"), "{}", told(&expired));
+    assert!(
+        error_of(&expired).ends_with("old.pem expired at 2002-01-01T00:00:00Z; renew it"),
+        "{}",
+        error_of(&expired)
+    );
     let early = files.sign("early", &["localhost"], (3000, 4000), &[]);
-    assert!(told(&early).contains("is not valid before 3000-01-01T00:00:00Z"), "{}", told(&early));
+    assert!(error_of(&early).contains("is not valid before 3000-01-01T00:00:00Z"), "{}", error_of(&early));
 
     let other = files.good("other");
     let with = |cert: &str, key: &str, ca: &str| Group {
@@ -93,22 +97,24 @@ fn a_good_group_is_good_and_each_bad_file_is_named() {
     };
     assert_eq!(other.check(), Ok(()));
     assert!(matches!(with("node.pem", "other.key", "ca.pem").check(), Err(TlsError::Mismatch { .. })));
-    assert!(told(&with("nowhere.pem", "node.key", "ca.pem")).contains("nowhere.pem can't be read: No such file"));
-    assert!(told(&with("node.key", "node.key", "ca.pem")).contains("node.key holds no certificate; it must be PEM"));
-    assert!(told(&with("node.pem", "node.pem", "ca.pem")).contains("node.pem holds no key that can be read"));
-    assert!(told(&with("node.pem", "node.key", "node.key")).contains("node.key holds no certificate"));
+    assert!(error_of(&with("nowhere.pem", "node.key", "ca.pem")).contains("nowhere.pem can't be read: No such file"));
+    assert!(
+        error_of(&with("node.key", "node.key", "ca.pem")).contains("node.key holds no certificate; it must be PEM")
+    );
+    assert!(error_of(&with("node.pem", "node.pem", "ca.pem")).contains("node.pem holds no key that can be read"));
+    assert!(error_of(&with("node.pem", "node.key", "node.key")).contains("node.key holds no certificate"));
     fs::write(files.path("junk"), b"-----BEGIN CERTIFICATE-----\n!!!!\n-----END CERTIFICATE-----\n").unwrap();
-    assert!(told(&with("junk", "node.key", "ca.pem")).contains("junk can't be read as certificates"));
+    assert!(error_of(&with("junk", "node.key", "ca.pem")).contains("junk can't be read as certificates"));
     fs::write(files.path("empty"), "\r\n").unwrap();
-    assert!(told(&with("node.pem", "node.key", "empty")).contains("empty is empty; a PEM file is wanted"));
+    assert!(error_of(&with("node.pem", "node.key", "empty")).contains("empty is empty; a PEM file is wanted"));
     fs::write(files.path("node.der"), [0x30, 0x82, 1, 0, 0, 0]).unwrap();
-    assert!(told(&with("node.der", "node.key", "ca.pem")).contains("node.der is DER or PKCS#12, and not PEM"));
+    assert!(error_of(&with("node.der", "node.key", "ca.pem")).contains("node.der is DER or PKCS#12, and not PEM"));
     fs::write(files.path("cut"), b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
-    assert!(told(&with("node.pem", "node.key", "cut")).contains("cut holds what is no certificate of a CA"));
-    assert!(told(&with("cut", "node.key", "ca.pem")).contains("cut"));
+    assert!(error_of(&with("node.pem", "node.key", "cut")).contains("cut holds what is no certificate of a CA"));
+    assert!(error_of(&with("cut", "node.key", "ca.pem")).contains("cut"));
     fs::write(files.path("huge"), vec![b'\n'; (1 << 20) + 1]).unwrap();
-    assert!(told(&with("huge", "node.key", "ca.pem")).contains("more than 1048576 bytes"));
-    assert!(told(&with(".", "node.key", "ca.pem")).contains("it is a directory"));
+    assert!(error_of(&with("huge", "node.key", "ca.pem")).contains("more than 1048576 bytes"));
+    assert!(error_of(&with(".", "node.key", "ca.pem")).contains("it is a directory"));
 }
 
 /// Editors on Windows save them so, secret stores hand them out so, and `cat` puts them together.
@@ -148,13 +154,13 @@ fn a_members_certificate_is_held_against_its_own_cas() {
     let both = one.sign("both", &["node1.example.org", "::1"], (2020, 4000), &[ServerAuth, ClientAuth]);
     assert_eq!(member(both.clone(), "node1.example.org").check(), Ok(()));
     assert_eq!(member(both, "[::1]").check(), Ok(()));
-    let why = told(&member(one.good("node"), "node2.example.org"));
+    let why = error_of(&member(one.good("node"), "node2.example.org"));
     assert!(why.ends_with("is for localhost, 127.0.0.1, and not for node2.example.org"), "{why}");
     let half = one.sign("half", &["localhost"], (2020, 4000), &[ServerAuth]);
-    let why = told(&member(half, "localhost"));
+    let why = error_of(&member(half, "localhost"));
     assert!(why.contains("not for both directions") && why.contains("(it names serverAuth)"), "{why}");
     let foreign = Group { ca: Some(Source::File(two.path("ca.pem"))), ..one.good("node") };
-    let why = told(&member(foreign, "localhost"));
+    let why = error_of(&member(foreign, "localhost"));
     assert!(why.contains("is not signed by a CA of this group (it knows CN=two), but by CN=one"), "{why}");
 }
 
@@ -268,11 +274,11 @@ fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
     let renewed = std::sync::Arc::new(Renewed::new(group.clone(), true, own).unwrap());
     let now = || renewed.now();
     let first = now();
-    renewed.look();
+    renewed.reload();
     assert_eq!(now(), first, "nothing is new");
 
     one.good("node");
-    renewed.look();
+    renewed.reload();
     let second = now();
     assert_ne!(second, first);
 
@@ -282,27 +288,27 @@ fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
     let replace = |bytes: &[u8], path: &Path| fs::write(path, bytes).unwrap();
     one.good("other");
     replace(&fs::read(cert("other.key")).unwrap(), &cert("node.key"));
-    renewed.look();
-    renewed.look();
+    renewed.reload();
+    renewed.reload();
     assert_eq!(now(), second);
     one.sign("node", &["localhost"], (2001, 2002), &[]);
-    renewed.look();
+    renewed.reload();
     assert_eq!(now(), second);
     fs::remove_file(cert("node.pem")).unwrap();
-    renewed.look();
+    renewed.reload();
     assert_eq!(now(), second);
 
     replace(&fs::read(cert("other.pem")).unwrap(), &cert("node.pem"));
     replace(&fs::read(cert("other.key")).unwrap(), &cert("node.key"));
-    renewed.look();
+    renewed.reload();
     let third = now();
     assert_ne!(third, second);
     // The CAs are of the group, too: a file that is none changes nothing.
     replace(&keep, &cert("ca.pem"));
-    renewed.look();
+    renewed.reload();
     assert_eq!(now(), third);
     replace(&fs::read(two.path("ca.pem")).unwrap(), &cert("ca.pem"));
-    renewed.look();
+    renewed.reload();
     assert_eq!(now(), third, "the same certificate, with other CAs");
 }
 

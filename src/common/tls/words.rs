@@ -35,10 +35,10 @@ pub(crate) enum Side<'a> {
 }
 
 /// Judges why a handshake of this thread has failed just now.
-pub(crate) fn judge(error: &io::Error, side: Side<'_>) -> Why {
+pub(crate) fn explain(error: &io::Error, side: Side<'_>) -> Why {
     let refused = verifiers::refused();
     match tls_error(error) {
-        Some(error) => judge_tls(error, side, refused.as_ref()),
+        Some(error) => explain_tls(error, side, refused.as_ref()),
         None if error.kind() == io::ErrorKind::UnexpectedEof => Why::Closed,
         None => Why::Broken(error.to_string()),
     }
@@ -48,7 +48,7 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<Error>())
 }
 
-fn judge_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> Why {
+fn explain_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> Why {
     let dialling = matches!(side, Side::Dialling { .. });
     match error {
         Error::InvalidCertificate(error) => Why::Untrusted(match side {

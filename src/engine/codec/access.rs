@@ -7,9 +7,8 @@ use ringfence_core::{
 use ringfence_proto::storage as pb;
 
 use super::{
-    DecodeError, all,
-    command::{span_from, span_to},
-    own,
+    DecodeError,
+    fields::{all, own, span_from, span_to},
 };
 
 pub(super) fn caller_to(caller: &Caller) -> pb::Caller {

@@ -9,7 +9,11 @@ use ringfence_core::{
 };
 use ringfence_proto::storage as pb;
 
-use super::{DecodeError, access, all, tree};
+use super::{
+    DecodeError, access,
+    fields::{all, session_from, span_from, span_to},
+    tree,
+};
 
 /// Encodes a request.
 pub fn request_to(request: &Request) -> pb::Request {
@@ -328,30 +332,6 @@ fn op_from(message: pb::Op) -> Result<Op, DecodeError> {
         }),
         pb::op::Op::Range(range) => Op::Range(range_from(range)?),
         pb::op::Op::Txn(txn) => Op::Txn(txn_from(txn)?),
-    })
-}
-
-/// Decodes an optional session id. Ids start at 1, so 0 means none.
-pub(super) fn session_from(id: u64) -> Option<SessionId> {
-    (id != 0).then_some(SessionId(id))
-}
-
-pub(super) fn span_to(span: &Span) -> pb::Span {
-    let span = match span {
-        Span::Key(key) => pb::span::Span::Key(key.clone()),
-        Span::Between { start, end } => pb::span::Span::Between(pb::Between { start: start.clone(), end: end.clone() }),
-        Span::Prefix(prefix) => pb::span::Span::Prefix(prefix.clone()),
-        Span::From(start) => pb::span::Span::From(start.clone()),
-    };
-    pb::Span { span: Some(span) }
-}
-
-pub(super) fn span_from(message: Option<pb::Span>) -> Result<Span, DecodeError> {
-    Ok(match message.and_then(|span| span.span).ok_or(DecodeError::Missing("span"))? {
-        pb::span::Span::Key(key) => Span::Key(key),
-        pb::span::Span::Between(between) => Span::Between { start: between.start, end: between.end },
-        pb::span::Span::Prefix(prefix) => Span::Prefix(prefix),
-        pb::span::Span::From(start) => Span::From(start),
     })
 }
 

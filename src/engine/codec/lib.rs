@@ -16,6 +16,8 @@ mod access;
 pub mod backup;
 pub mod backup_etcd;
 mod command;
+mod error;
+mod fields;
 pub mod fuzzing;
 mod record;
 pub mod records;
@@ -24,32 +26,9 @@ mod reply;
 mod tree;
 
 pub use command::{request_from, request_to};
+pub use error::DecodeError;
+use fields::all;
 pub use record::{record_from, record_to};
-
-/// The data is damaged, or was written by a newer version.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum DecodeError {
-    /// The bytes aren't a protobuf message of this type.
-    #[error("not a {what}: {error}")]
-    Protobuf {
-        /// The message's type.
-        what: &'static str,
-        /// prost's error.
-        error: prost::DecodeError,
-    },
-    /// A required field is missing, or has a value that this version doesn't know.
-    #[error("{0} is missing or of a newer version")]
-    Missing(&'static str),
-    /// A number is out of range.
-    #[error("{0} is out of range")]
-    Range(&'static str),
-}
-
-impl From<DecodeError> for std::io::Error {
-    fn from(error: DecodeError) -> Self {
-        Self::new(std::io::ErrorKind::InvalidData, error)
-    }
-}
 
 /// Decodes one message. `what` names its type in errors.
 ///
@@ -104,25 +83,10 @@ pub fn result_from(result: pb::Result) -> Result<Result<Reply, Refusal>, DecodeE
     }
 }
 
-/// Converts a list into a vector of exactly the right capacity. `collect` would reuse the messages'
-/// allocation, which is several times larger, and the log's cache would keep it alive.
-fn all<M, T>(messages: Vec<M>, from: impl Fn(M) -> Result<T, DecodeError>) -> Result<Vec<T>, DecodeError> {
-    let mut all = Vec::with_capacity(messages.len());
-    for message in messages {
-        all.push(from(message)?);
-    }
-    Ok(all)
-}
-
-/// Copies bytes, so that they don't keep their message's buffer alive.
-fn own(bytes: &Bytes) -> Bytes {
-    Bytes::copy_from_slice(bytes)
-}
-
-#[cfg(test)]
-mod doors_tests;
 #[cfg(test)]
 mod level_2_samples;
+#[cfg(test)]
+mod level_2_tests;
 #[cfg(test)]
 mod samples;
 #[cfg(test)]

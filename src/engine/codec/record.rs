@@ -8,8 +8,9 @@ use ringfence_proto::storage as pb;
 
 use super::{
     DecodeError, access,
-    command::{mode_from, mode_to, session_from, session_kind_from, session_kind_to},
-    own, result_from, result_to, tree,
+    command::{mode_from, mode_to, session_kind_from, session_kind_to},
+    fields::{own, session_from},
+    result_from, result_to, tree,
 };
 
 /// Encodes a snapshot record.

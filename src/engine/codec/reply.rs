@@ -5,8 +5,9 @@ use ringfence_proto::storage as pb;
 
 use super::{
     DecodeError,
-    command::{mode_from, mode_to, session_from},
-    own, tree,
+    command::{mode_from, mode_to},
+    fields::{own, session_from},
+    tree,
 };
 
 pub(super) fn reply_to(reply: &Reply) -> pb::Reply {

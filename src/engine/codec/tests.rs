@@ -112,7 +112,7 @@ fn leaving() -> Vec<Command> {
         let (name, suffix, value) = (bytes("lock"), bytes(suffix), bytes("value"));
         Command::Claim(Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt: 1, only_if_free: false })
     };
-    let looking = Op::Range(Range { revision: 0, ..range(Select::Children(bytes("k"))) });
+    let reading = Op::Range(Range { revision: 0, ..range(Select::Children(bytes("k"))) });
     let deleting = Op::Delete(Delete { prev: true, ..Delete::new(Span::Key(bytes("bound"))) });
     let compare = Compare::new(bytes("key"), Relation::Equal, Target::Value(bytes("value")));
     vec![
@@ -122,7 +122,7 @@ fn leaving() -> Vec<Command> {
         put("key", None, false, true),
         put("bound", Some(one), false, false),
         put("key/", None, true, false),
-        Command::Txn(Txn { compare: vec![compare], then: vec![looking, deleting], otherwise: Vec::new() }),
+        Command::Txn(Txn { compare: vec![compare], then: vec![reading, deleting], otherwise: Vec::new() }),
         claim(one, "a"),
         claim(two, "b"),
         claim(two, ""),

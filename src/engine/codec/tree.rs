@@ -9,7 +9,10 @@ use ringfence_core::tree::{
 };
 use ringfence_proto::storage::{self as pb, tree_op::Action as Kind, tree_reply::Failure as Cause};
 
-use super::{DecodeError, all, command::session_from, own};
+use super::{
+    DecodeError,
+    fields::{all, own, session_from},
+};
 
 pub(super) fn command_to(Tree { session, ids, ops }: &Tree) -> pb::Tree {
     let (ids, ops) = (ids.iter().map(identity_to).collect(), ops.iter().map(op_to).collect());

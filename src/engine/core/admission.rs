@@ -32,8 +32,9 @@ impl State {
             #[cfg(madsim)]
             if elsewhere {
                 ringfence_probes::hit(ringfence_probes::marks::ATTACHED_ELSEWHERE);
-                return !ringfence_probes::on(ringfence_probes::Bug::FormerConnectionWrites);
             }
+            #[cfg(madsim)]
+            ringfence_probes::plant!(FormerConnectionWrites => return false);
             elsewhere
         };
         if let Some(id) = find_session(request, &elsewhere) {
@@ -49,7 +50,7 @@ impl State {
         let last = session.retries.highest;
         match session.kind {
             #[cfg(madsim)]
-            SessionKind::Attached if ringfence_probes::on(ringfence_probes::Bug::WriteOvertakesPredecessor) => Ok(()),
+            SessionKind::Attached if ringfence_probes::plant!(WriteOvertakesPredecessor) => Ok(()),
             SessionKind::Attached if sequence > last.saturating_add(1) => {
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::PREDECESSOR_MISSING);
@@ -80,7 +81,7 @@ fn find_in_txn(txn: &Txn, matches: &impl Fn(&SessionId) -> bool) -> Option<Sessi
     txn.then.iter().chain(&txn.otherwise).find_map(|op| match op {
         Op::Put(put) => put.session.filter(matches),
         #[cfg(madsim)]
-        Op::Txn(_) if ringfence_probes::on(ringfence_probes::Bug::NestedSessionUnchecked) => None,
+        Op::Txn(_) if ringfence_probes::plant!(NestedSessionUnchecked) => None,
         Op::Txn(inner) => find_in_txn(inner, matches),
         Op::Delete(_) | Op::Range(_) | Op::End(_) => None,
     })

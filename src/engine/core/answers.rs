@@ -106,12 +106,7 @@ impl Query for Queues {
         let start: Bound<&[u8]> =
             if self.after < self.prefix { Bound::Included(&self.prefix) } else { Bound::Excluded(&self.after) };
         #[cfg(madsim)]
-        let start = match start {
-            Bound::Excluded(last) if ringfence_probes::on(ringfence_probes::Bug::PageBeginsWithLast) => {
-                Bound::Included(last)
-            }
-            start => start,
-        };
+        let start = crate::mistakes::page_start(start);
         // An empty `after` or prefix sorts before every name.
         let named = state.queues.from(start).take_while(|(name, _)| names.contains(name));
         let summary = |(name, queue): (&Bytes, &crate::queues::Queue)| {

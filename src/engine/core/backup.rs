@@ -79,7 +79,7 @@ impl State {
             return Err(BadJump::Zero);
         }
         #[cfg(madsim)]
-        let jump = if ringfence_probes::on(ringfence_probes::Bug::RestoreWithoutJump) { 1 } else { jump };
+        let jump = if ringfence_probes::plant!(RestoreWithoutJump) { 1 } else { jump };
         let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
         let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
         self.instance = 0;

@@ -1,92 +1,16 @@
-//! Stateless validation of commands and queries: sizes, counts, ranges and names.
+//! Stateless validation of the parts that commands and queries share: sizes, ranges and names.
 
 use bytes::Bytes;
 
-use crate::command::{Claim, Command, Mode, OpenSession, SessionId, SessionKind, Span, Which};
+use crate::command::{SessionId, Span};
 use crate::levels::LEVEL_ETCD;
-use crate::limits::{
-    self, CLAIM_VALUE_BYTES_MAX, KEY_BYTES_MAX, NAME_BYTES_MAX, OWNER_BYTES_MAX, PASSWORD_HASH_BYTES_MAX, PERMITS_MAX,
-    PRINCIPAL_BYTES_MAX, RANGE_ENTRIES_MAX, REASON_BYTES_MAX, RENEWALS_MAX, REVISION_ADVANCE_MAX, SUFFIX_BYTES_MAX,
-    TTL_MS_MIN,
-};
+use crate::limits::{self, KEY_BYTES_MAX, NAME_BYTES_MAX, RANGE_ENTRIES_MAX};
 use crate::query::{Filter, Range, Select, Sort};
 use crate::refusal::Refusal;
-use crate::transaction::check_txn;
 
 /// The number of digits that a sequential put appends: enough for any 64-bit number, so that keys
 /// sort as numbers do.
 pub(crate) const SEQUENTIAL_DIGITS: usize = 20;
-
-impl Command {
-    /// Validates sizes, counts, ranges and names, without reading the state. `apply` repeats the
-    /// check at the state's [level](crate::levels), on which some limits depend.
-    ///
-    /// # Errors
-    /// The [`Refusal`] that `apply` would return at this level.
-    pub fn check(&self, level: u32) -> Result<(), Refusal> {
-        match self {
-            Self::Txn(txn) => check_txn(txn, level, false),
-            Self::Tree(tree) => tree.check(level),
-            Self::Compact { revision: 0 } => Err(Refusal::InvalidArgument("revisions begin at 1".to_owned())),
-            Self::Compact { .. } | Self::RaiseLevel { .. } | Self::SetInstance { .. } => Ok(()),
-            Self::OpenSession(OpenSession { id, ttl_ms, owner, principal, kind, password, connection }) => {
-                check_session(*id)?;
-                let max_ms = limits::at(level).ttl_ms_max;
-                if !(TTL_MS_MIN..=max_ms).contains(ttl_ms) {
-                    return Err(Refusal::TtlOutOfRange { min_ms: TTL_MS_MIN, max_ms, actual_ms: *ttl_ms });
-                }
-                check_limit("owner bytes", owner.len(), OWNER_BYTES_MAX)?;
-                check_limit("principal bytes", principal.len(), PRINCIPAL_BYTES_MAX)?;
-                check_limit("password hash bytes", password.len(), PASSWORD_HASH_BYTES_MAX)?;
-                let has_both = !password.is_empty() && *connection != 0;
-                let has_neither = password.is_empty() && *connection == 0;
-                if if *kind == SessionKind::Attached { has_both } else { has_neither } {
-                    return Ok(());
-                }
-                let why =
-                    "sessions that are attached to a connection have a password and a connection, and others neither";
-                Err(Refusal::InvalidArgument(why.to_owned()))
-            }
-            Self::AdvanceRevision { to } if *to > REVISION_ADVANCE_MAX => {
-                let (limit, actual) = (REVISION_ADVANCE_MAX, *to);
-                Err(Refusal::LimitExceeded { what: "revision".to_owned(), limit, actual })
-            }
-            Self::AdvanceRevision { .. } => Ok(()),
-            Self::ChangeAccess(change) => change.check(level),
-            Self::RenewSessions { ids } => check_limit("sessions to renew", ids.len(), RENEWALS_MAX),
-            Self::AttachSession { connection: 0, .. } => {
-                Err(Refusal::InvalidArgument("connections are numbered from 1 on".to_owned()))
-            }
-            Self::AttachSession { id, password, .. } => {
-                check_session(*id)?;
-                check_limit("password hash bytes", password.len(), PASSWORD_HASH_BYTES_MAX)
-            }
-            Self::CloseSession { id } => check_session(*id),
-            Self::Claim(claim) => check_claim(claim, level),
-            Self::Release { name, session, which } => {
-                check_name(name, level)?;
-                check_session(*session)?;
-                match which {
-                    Which::Token(_) => Ok(()),
-                    Which::Suffix(suffix) | Which::Attempt { suffix, .. } => check_suffix(suffix),
-                }
-            }
-            Self::ForceRelease { name, reason, .. } => {
-                check_name(name, level)?;
-                check_limit("reason bytes", reason.len(), REASON_BYTES_MAX)
-            }
-            Self::SetPermits { name, permits } => {
-                check_name(name, level)?;
-                check_limit("permits", *permits as usize, PERMITS_MAX as usize)
-            }
-            Self::Proclaim { name, session, value, .. } => {
-                check_name(name, level)?;
-                check_session(*session)?;
-                check_limit("claim value bytes", value.len(), CLAIM_VALUE_BYTES_MAX)
-            }
-        }
-    }
-}
 
 impl Range {
     /// Validates the range at a [level](crate::levels), without reading the state.
@@ -155,26 +79,6 @@ pub(crate) fn check_name(name: &[u8], level: u32) -> Result<(), Refusal> {
             refuse("it begins or ends with /")
         }
         Ok(_) => Ok(()),
-    }
-}
-
-fn check_suffix(suffix: &[u8]) -> Result<(), Refusal> {
-    check_limit("suffix bytes", suffix.len(), SUFFIX_BYTES_MAX)?;
-    if suffix.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte)) {
-        return Ok(());
-    }
-    Err(Refusal::InvalidName("a suffix has letters, digits, dot, underscore and hyphen only".to_owned()))
-}
-
-fn check_claim(claim: &Claim, level: u32) -> Result<(), Refusal> {
-    check_name(&claim.name, level)?;
-    check_suffix(&claim.suffix)?;
-    check_session(claim.session)?;
-    check_limit("claim value bytes", claim.value.len(), CLAIM_VALUE_BYTES_MAX)?;
-    match claim.mode {
-        Mode::Semaphore(0) => Err(Refusal::InvalidArgument("a semaphore needs at least one permit".to_owned())),
-        Mode::Semaphore(permits) => check_limit("permits", permits as usize, PERMITS_MAX as usize),
-        Mode::Exclusive | Mode::Shared => Ok(()),
     }
 }
 

@@ -7,16 +7,17 @@
 //! A put can create a claim too, which is how clients of other protocols take locks. They choose
 //! the part after the last slash themselves. A key is never a claim just because of its name.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::check::check_limit;
+use crate::claim_keys::{claim_key, split_claim_key};
 use crate::command::{ATTEMPT_DRAWN, Claim, Mode, SessionId, SessionKind, Token, Which};
 use crate::keyspace::{KeyWrite, PackedVersion, name as readable};
 use crate::limits::{PERMITS_SET_MAX, SESSION_KEYS_MAX};
 use crate::outcome::{ClaimView, Reply};
 use crate::queues::QueuedClaim;
 use crate::refusal::Refusal;
-use crate::span::{Interval, below};
+use crate::span::below;
 use crate::state::State;
 use crate::step::Step;
 
@@ -143,7 +144,7 @@ impl Step<'_> {
 
     pub fn release(&mut self, name: &Bytes, session: SessionId, which: &Which) -> Result<Reply, Refusal> {
         #[cfg(madsim)]
-        if let Some(successor) = self.successor_by_mistake(name, which) {
+        if let Some(successor) = crate::mistakes::successor(self.state.queues.get(name), which) {
             return self.force_release(name, successor);
         }
         let token = match which {
@@ -162,14 +163,13 @@ impl Step<'_> {
         if queued.session != session {
             return Err(Refusal::NotOwner("the claim is another session's".to_owned()));
         }
+        let stale = Refusal::TokenStale { token: 0 };
         if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt) {
-            return Err(Refusal::TokenStale { token: 0 });
+            return Err(stale);
         }
         // Planted bug: a release finds only owners, not waiters.
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::CancelledWaiterStays) && !self.state.is_owner(name, token) {
-            return Err(Refusal::TokenStale { token: 0 });
-        }
+        ringfence_probes::plant!(CancelledWaiterStays if !self.state.is_owner(name, token) => return Err(stale));
         self.force_release(name, token)
     }
 
@@ -202,9 +202,7 @@ impl Step<'_> {
             ringfence_probes::hit(ringfence_probes::marks::OWNERS_ABOVE_PERMITS);
         }
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::PermitsGrantNobody) {
-            return Ok(Reply::PermitsSet);
-        }
+        ringfence_probes::plant!(PermitsGrantNobody => return Ok(Reply::PermitsSet));
         self.settle(&name);
         Ok(Reply::PermitsSet)
     }
@@ -285,28 +283,4 @@ impl State {
             mod_revision: version.mod_revision(),
         })
     }
-}
-
-/// Splits a claim's key at its last slash, into the queue's name and the rest.
-pub(crate) fn split_claim_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
-    let slash = key.iter().rposition(|&byte| byte == b'/')?;
-    Some((&key[..slash], &key[slash + 1..])).filter(|(_, own)| !own.is_empty())
-}
-
-/// Returns `name` if the interval is exactly the prefix `<name>/`.
-pub(crate) fn name_above(keys: &Interval) -> Option<&[u8]> {
-    let name = keys.start.strip_suffix(b"/")?;
-    (*keys == below(name)).then_some(name)
-}
-
-/// The key of a claim.
-pub(crate) fn claim_key(name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
-    let mut key = BytesMut::with_capacity(name.len() + suffix.len() + 18);
-    key.put_slice(name);
-    key.put_slice(format!("/{session}").as_bytes());
-    if !suffix.is_empty() {
-        key.put_u8(b'-');
-        key.put_slice(suffix);
-    }
-    key.freeze()
 }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::claims::claim_key;
+use crate::claim_keys::claim_key;
 use crate::keyspace::{Keyspace, PackedVersion};
 use crate::snapshot::Claim;
 use crate::state::State;

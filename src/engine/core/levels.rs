@@ -14,9 +14,7 @@
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
 };
-use crate::outcome::Reply;
 use crate::query::{Filter, Range, Select, Sort};
-use crate::step::Step;
 use crate::tree::acl::Identity;
 use crate::tree::command::{Lifetime, Tree, TreeOp};
 
@@ -50,48 +48,16 @@ pub const fn file_format(level: u32) -> u32 {
     }
 }
 
-/// The tags in the digest.
-const TAG_LEVEL: u8 = 23;
-const TAG_INSTANCE: u8 = 90;
-
-impl Step<'_> {
-    /// Raises the level. Does nothing if the state is already at or above it.
-    pub fn raise_level(&mut self, level: u32) -> Reply {
-        if level > self.state.level {
-            #[cfg(madsim)]
-            ringfence_probes::hit(ringfence_probes::marks::LEVEL_RAISED);
-            self.state.level = level;
-            self.digest.tag(TAG_LEVEL).number(u64::from(level));
-            self.outcome.level = Some(level);
-            // Advance past revision 0: clients of other protocols read it as "now", and would miss
-            // the first write.
-            if level >= LEVEL_ETCD && self.state.keyspace.revision == 0 {
-                self.advance_revision(1);
-            }
-        }
-        Reply::LevelRaised { level: self.state.level }
-    }
-
-    /// Sets the cluster's instance id. The first one in the log wins.
-    pub fn set_instance(&mut self, instance: u64) -> Reply {
-        if self.state.instance == 0 {
-            self.state.instance = instance;
-            self.digest.tag(TAG_INSTANCE).number(instance);
-        }
-        self.raise_level(LEVEL_INSTANCE)
-    }
-}
-
 impl Request {
     /// Returns the lowest feature level at which this request may be proposed. Older members can't
     /// decode it.
     pub fn level(&self) -> u32 {
         let level = command_level(&self.command);
-        level.max(doors_if(self.by.is_some() || self.connection != 0))
+        level.max(etcd_level_if(self.by.is_some() || self.connection != 0))
     }
 }
 
-fn doors_if(is_needed: bool) -> u32 {
+fn etcd_level_if(is_needed: bool) -> u32 {
     if is_needed { LEVEL_ETCD } else { 0 }
 }
 
@@ -101,7 +67,7 @@ fn command_level(command: &Command) -> u32 {
         Command::Tree(tree) => tree_level(tree),
         Command::ForceRelease { reason, .. } if !reason.is_empty() => LEVEL_TREE,
         Command::OpenSession(OpenSession { principal, kind, .. }) => {
-            doors_if(!principal.is_empty() || *kind != SessionKind::Own)
+            etcd_level_if(!principal.is_empty() || *kind != SessionKind::Own)
         }
         Command::AdvanceRevision { .. }
         | Command::AttachSession { .. }
@@ -134,20 +100,22 @@ fn txn_level(Txn { compare, then, otherwise }: &Txn) -> u32 {
 fn compare_level(compare: &Compare) -> u32 {
     match compare.target {
         Target::End(_) | Target::Clock(_) => LEVEL_TREE,
-        _ => doors_if(!matches!(compare.span, Span::Key(_)) || compare.value_required),
+        _ => etcd_level_if(!matches!(compare.span, Span::Key(_)) || compare.value_required),
     }
 }
 
 fn op_level(op: &Op) -> u32 {
     match op {
         Op::Put(Put { keep_value, keep_session, claim, anew, end: PutEnd::Never, .. }) => {
-            doors_if(*keep_value || *keep_session || *claim != PutClaim::Refuse || *anew)
+            etcd_level_if(*keep_value || *keep_session || *claim != PutClaim::Refuse || *anew)
         }
         Op::Put(_) | Op::End(_) => LEVEL_TREE,
-        Op::Delete(Delete { span, release_claims, .. }) => doors_if(*release_claims || matches!(span, Span::From(_))),
+        Op::Delete(Delete { span, release_claims, .. }) => {
+            etcd_level_if(*release_claims || matches!(span, Span::From(_)))
+        }
         Op::Range(Range { select, sort, filter, whole, .. }) => {
             let is_open_ended = matches!(select, Select::Span(Span::From(_)));
-            doors_if(*whole || *sort != Sort::Key || *filter != Filter::default() || is_open_ended)
+            etcd_level_if(*whole || *sort != Sort::Key || *filter != Filter::default() || is_open_ended)
         }
         Op::Txn(inner) => txn_level(inner).max(LEVEL_ETCD),
     }

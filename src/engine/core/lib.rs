@@ -42,15 +42,18 @@
 //! lists its invariants at the top, and [`State::verify_invariants`] checks all of them.
 //!
 //! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
-//! `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`, `lifecycle`,
+//! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`, `lifecycle`,
 //! [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`, `restore`, [`backup`],
 //! [`spill`]. The scripts in `testscripts/` show the behaviour by example.
 
 pub mod access;
 mod admission;
 mod answers;
+mod apply;
 pub mod backup;
 mod check;
+mod check_command;
+mod claim_keys;
 mod claims;
 pub mod command;
 mod ends;

@@ -86,7 +86,7 @@ impl Step<'_> {
         let ttl_ms = self.state.sessions.renew(id, self.state.clock_ms);
         #[cfg(madsim)]
         if ttl_ms.is_none() {
-            return self.renewed_too_late(id);
+            return crate::mistakes::renewed_too_late(id, &self.outcome.expired, &self.due_exactly);
         }
         let ttl_ms = ttl_ms?;
         #[cfg(madsim)]

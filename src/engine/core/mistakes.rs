@@ -2,6 +2,9 @@
 //! them. Most are a line or two in the affected code; longer ones are here. Production builds
 //! contain none.
 
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
 use bytes::Bytes;
 use imbl::OrdSet;
 use ringfence_probes::{Bug, hit, marks, on};
@@ -11,8 +14,7 @@ use crate::ids::Revision;
 use crate::keyspace::Keyspace;
 use crate::limits::TTL_MS_MIN;
 use crate::query::Range;
-use crate::queues::Queue;
-use crate::step::Step;
+use crate::queues::{Queue, Queues};
 
 /// Drops all these records if the bug is switched on.
 pub(crate) fn forgotten<T>(bug: Bug, records: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
@@ -43,25 +45,38 @@ pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
     on(Bug::OldestVersionMissing) && keyspace.restored_oldest == Some(revision)
 }
 
-impl Step<'_> {
-    /// Returns the result of renewing a dead session: `None`, unless the planted bug revives it.
-    pub(crate) fn renewed_too_late(&self, id: SessionId) -> Option<u64> {
-        hit(marks::RENEWAL_AFTER_EXPIRY);
-        if !self.outcome.expired.contains(&id) {
-            return None;
-        }
-        hit(marks::RENEWAL_IN_LAST_ENTRY);
-        let is_overlooked = self.due_exactly.iter().skip(1).any(|due| *due == id);
-        (on(Bug::ExpiredSessionRenewed) && is_overlooked).then_some(TTL_MS_MIN)
+/// Returns the TTL to report when a dead session is renewed: `None`, unless the planted bug revives
+/// it. The lists hold the sessions that this entry expired, and those due exactly at its time.
+pub(crate) fn renewed_too_late(id: SessionId, expired: &[SessionId], due_exactly: &[SessionId]) -> Option<u64> {
+    hit(marks::RENEWAL_AFTER_EXPIRY);
+    if !expired.contains(&id) {
+        return None;
     }
+    hit(marks::RENEWAL_IN_LAST_ENTRY);
+    let is_overlooked = due_exactly.iter().skip(1).any(|due| *due == id);
+    (on(Bug::ExpiredSessionRenewed) && is_overlooked).then_some(TTL_MS_MIN)
+}
 
-    /// Planted bug: if the claim to release is gone, returns the name's current owner instead.
-    pub(crate) fn successor_by_mistake(&self, name: &Bytes, which: &Which) -> Option<Token> {
-        let Which::Token(token) = which else { return None };
-        let queue = self.state.queues.get(name).filter(|_| on(Bug::ReleaseFreesSuccessor))?;
-        if queue.get(*token).is_some() {
-            return None;
-        }
-        queue.iter().next().map(|(owner, _)| owner)
+/// Planted bug: if the claim to release is gone, returns the name's current owner instead.
+pub(crate) fn successor(queue: Option<&Queue>, which: &Which) -> Option<Token> {
+    let Which::Token(token) = which else { return None };
+    let queue = queue.filter(|_| on(Bug::ReleaseFreesSuccessor))?;
+    if queue.get(*token).is_some() {
+        return None;
     }
+    queue.iter().next().map(|(owner, _)| owner)
+}
+
+/// Planted bug: starts a page with the last name of the previous page.
+pub(crate) fn page_start(start: Bound<&[u8]>) -> Bound<&[u8]> {
+    match start {
+        Bound::Excluded(last) if on(Bug::PageBeginsWithLast) => Bound::Included(last),
+        start => start,
+    }
+}
+
+/// Planted bug: drops the queues that have waiters but no owner, so that nobody grants them.
+pub(crate) fn skip_ownerless(names: &mut BTreeSet<Bytes>, queues: &Queues) {
+    let is_ownerless = |name: &Bytes| queues.get(name).is_some_and(|queue| queue.owners() == 0 && queue.waiting() > 0);
+    names.retain(|name| !is_ownerless(name) || !on(Bug::DeletedClaimHasNoHeir));
 }

@@ -339,13 +339,12 @@ impl Queue {
         };
         match (first.mode, mode) {
             (Mode::Shared, Mode::Shared) => true,
-            #[cfg(madsim)]
-            (Mode::Semaphore(permits), Mode::Semaphore(_))
-                if ringfence_probes::on(ringfence_probes::Bug::SemaphoreOneTooMany) =>
-            {
-                self.owners <= self.permits().unwrap_or(permits) as usize
+            (Mode::Semaphore(permits), Mode::Semaphore(_)) => {
+                let permits = self.permits().unwrap_or(permits) as usize;
+                #[cfg(madsim)]
+                ringfence_probes::plant!(SemaphoreOneTooMany => return self.owners <= permits);
+                self.owners < permits
             }
-            (Mode::Semaphore(permits), Mode::Semaphore(_)) => self.owners < self.permits().unwrap_or(permits) as usize,
             _ => false,
         }
     }
@@ -355,8 +354,7 @@ impl Queue {
     #[cfg(madsim)]
     fn overtake(&mut self, granted: &mut Vec<Token>) {
         let first = self.claims.get_min().filter(|_| self.owners > 0);
-        if !ringfence_probes::on(ringfence_probes::Bug::ReaderOvertakesWriter)
-            || first.is_none_or(|(_, first)| first.mode != Mode::Shared)
+        if !ringfence_probes::plant!(ReaderOvertakesWriter) || first.is_none_or(|(_, first)| first.mode != Mode::Shared)
         {
             return;
         }

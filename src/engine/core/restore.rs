@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Role, Rules, User};
-use crate::claims::{claim_key, split_claim_key};
+use crate::claim_keys::{claim_key, split_claim_key};
 use crate::command::{Command, Mode, OpenSession, Revision, SessionId};
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
 use crate::levels::LEVEL_INSTANCE;

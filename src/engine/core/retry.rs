@@ -85,7 +85,7 @@ impl Retries {
             let gone = *gone;
             self.remove(gone);
         }
-        self.make_room(sequence, bytes_max);
+        self.evict(sequence, bytes_max);
     }
 
     /// Returns the replies in sequence order.
@@ -106,7 +106,7 @@ impl Retries {
             return Err(format!("sequence {sequence} is remembered twice"));
         }
         self.insert(sequence, first);
-        self.make_room(sequence, bytes_max);
+        self.evict(sequence, bytes_max);
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl Retries {
 
     /// Evicts replies until the table fits: the newest if it alone is too large, otherwise the
     /// oldest large ones.
-    fn make_room(&mut self, newest: u64, bytes_max: usize) {
+    fn evict(&mut self, newest: u64, bytes_max: usize) {
         if self.bytes <= bytes_max {
             return;
         }

@@ -24,7 +24,7 @@ use bytes::Bytes;
 pub use crate::restore::Damaged;
 
 use crate::access::{Role, User};
-use crate::claims::claim_key;
+use crate::claim_keys::claim_key;
 use crate::command::{Mode, Revision, SessionId, SessionKind, Token};
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
@@ -187,19 +187,15 @@ impl State {
     }
 
     fn records_with(&self, level: u32, instance: u64) -> Box<dyn Iterator<Item = io::Result<Record>> + Send + '_> {
+        let sequential = self.sequential;
+        #[cfg(madsim)]
+        let sequential = if ringfence_probes::plant!(NamesResetBySnapshot) { 0 } else { sequential };
         let header = Record::Header(Header {
             format: FORMAT,
             revision: self.keyspace.revision,
             compacted: self.keyspace.compacted,
             clock_ms: self.clock_ms,
-            #[cfg(madsim)]
-            sequential: if ringfence_probes::on(ringfence_probes::Bug::NamesResetBySnapshot) {
-                0
-            } else {
-                self.sequential
-            },
-            #[cfg(not(madsim))]
-            sequential: self.sequential,
+            sequential,
             hash: self.hash,
             level,
             rules: self.rules.revision,

@@ -8,6 +8,9 @@
 //! Versions are spilled in the order in which they were replaced, which is also the order in which
 //! compaction discards them. So a spill is dropped as a whole, and its contents never move. Earlier
 //! clones of the state keep it alive for as long as they need it.
+//!
+//! [`State::replaced`]: crate::State::replaced
+//! [`State::spill`]: crate::State::spill
 
 use std::fmt::Debug;
 use std::io;
@@ -15,7 +18,6 @@ use std::sync::Arc;
 
 use crate::command::Revision;
 use crate::keyspace::PastVersion;
-use crate::state::State;
 
 /// Storage for spilled versions. Written bytes never change, and stay readable while this value
 /// lives.
@@ -83,18 +85,4 @@ pub struct SpilledBatch {
     pub(crate) spill: Arc<dyn Spill>,
     /// The next version's offset in the spill.
     pub(crate) offset: u64,
-}
-
-impl State {
-    /// Gathers versions to spill, in the order in which they were replaced. `None` if no new
-    /// revision is within the limits.
-    pub fn replaced(&self, limits: &SpillLimits) -> Option<SpillBatch> {
-        self.keyspace.replaced(limits)
-    }
-
-    /// Drops up to `versions_max` versions of the batch from memory, and returns whether more
-    /// remain. Takes a few microseconds per version.
-    pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize) -> bool {
-        self.keyspace.spill(batch, versions_max)
-    }
 }

@@ -1,4 +1,4 @@
-//! The state, which combines all parts of this crate, and its two entry points.
+//! The state, which combines all parts of this crate. `apply.rs` changes it, and queries read it.
 //!
 //! Invariants beyond those of its parts:
 //!
@@ -7,14 +7,12 @@
 //! - Every key that is bound to a session is among that session's keys, and the reverse.
 
 use crate::access::Rules;
-use crate::command::Entry;
 use crate::ends::Ends;
 use crate::keyspace::Keyspace;
-use crate::outcome::Outcome;
 use crate::queues::Queues;
 use crate::refusal::Refusal;
 use crate::sessions::Sessions;
-use crate::step::Step;
+use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use crate::tree::records::Records;
 
 /// The replicated state. Cloning is cheap: the maps share structure.
@@ -40,18 +38,6 @@ pub struct State {
 }
 
 impl State {
-    /// Applies one entry: advances the clock, expires sessions and keys, then runs the requests in
-    /// order. The outcome and the new state depend only on the old state and the entry.
-    pub fn apply(&mut self, entry: &Entry) -> Outcome {
-        let mut step = Step::new(self, entry.wall_ms);
-        step.advance(entry.clock_ms);
-        step.expire();
-        for request in &entry.requests {
-            step.request(request);
-        }
-        step.finish()
-    }
-
     /// The cluster's instance id; 0 until its leader has drawn one.
     pub fn instance(&self) -> u64 {
         self.instance
@@ -68,6 +54,18 @@ impl State {
     /// See [`Query`].
     pub fn read<Q: Query>(&self, query: &Q) -> Result<Q::Answer, Refusal> {
         query.answer(self)
+    }
+
+    /// Gathers versions to spill, in the order in which they were replaced. `None` if no new
+    /// revision is within the limits.
+    pub fn replaced(&self, limits: &SpillLimits) -> Option<SpillBatch> {
+        self.keyspace.replaced(limits)
+    }
+
+    /// Drops up to `versions_max` versions of the batch from memory, and returns whether more
+    /// remain. Takes a few microseconds per version.
+    pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize) -> bool {
+        self.keyspace.spill(batch, versions_max)
     }
 }
 

@@ -4,19 +4,16 @@
 //! hash, and so that keys, sessions, queues, ends and nodes change together.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::claims::split_claim_key;
-use crate::command::{Command, Request, RequestId, Revision, SessionId, SessionKind, Token};
-use crate::hash::{self, Digest};
+use crate::claim_keys::split_claim_key;
+use crate::command::{Revision, SessionId, SessionKind, Token};
+use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
 use crate::levels::LEVEL_LARGE_TREE;
-use crate::limits::{self, DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
-use crate::outcome::{Event, Grant, Outcome, Reply, Tenure};
-use crate::refusal::Refusal;
-use crate::retry::FirstReply;
+use crate::limits::{DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
+use crate::outcome::{Event, Grant, Outcome, Tenure};
 use crate::sessions::CLOSED_MS;
 use crate::state::State;
 
@@ -28,7 +25,7 @@ pub(crate) struct Step<'a> {
     /// Queues whose owners or whose owners' values changed.
     queues: BTreeSet<Bytes>,
     /// The first sequence number that each attached session used in this entry.
-    first_numbers: BTreeMap<SessionId, u64>,
+    pub first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
     /// Sessions whose deadline is exactly this entry's time.
     #[cfg(madsim)]
@@ -36,14 +33,16 @@ pub(crate) struct Step<'a> {
 }
 
 /// Tags in the digest.
-mod tag {
+pub(crate) mod tag {
     pub const CLOCK: u8 = 1;
     pub const PUT: u8 = 2;
     pub const DELETE: u8 = 3;
     pub const GRANT: u8 = 4;
     pub const SESSION_END: u8 = 5;
     pub const REMEMBER: u8 = 6;
+    pub const LEVEL: u8 = 23;
     pub const END: u8 = 60;
+    pub const INSTANCE: u8 = 90;
 }
 
 impl<'a> Step<'a> {
@@ -120,74 +119,6 @@ impl<'a> Step<'a> {
         let end_ms = after_ms.map(|after_ms| self.state.clock_ms.saturating_add(after_ms));
         if self.state.ends.set(key, end_ms) != end_ms {
             self.digest.tag(tag::END).bytes(key).number(end_ms.unwrap_or(0));
-        }
-    }
-
-    /// Runs one request and records its reply.
-    pub fn request(&mut self, request: &Request) {
-        let reply = self.state.admit_caller(request).and_then(|()| match request.id {
-            None => self.now(request),
-            Some(id) => self.once(id, request),
-        });
-        self.outcome.replies.push(reply);
-    }
-
-    /// Runs a numbered request, or returns the first reply if it is a retry.
-    fn once(&mut self, id: RequestId, request: &Request) -> Result<Reply, Refusal> {
-        let hash = hash::command(&request.command);
-        let session = self.state.sessions.alive(id.session, self.state.clock_ms)?;
-        #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::NoRetryTable) {
-            return self.command(request);
-        }
-        let first = session.recall(id.sequence, hash, self.state.level)?;
-        let keeps_from = match session.keeps_last_entry(self.state.level) {
-            true => *self.first_numbers.entry(id.session).or_insert(id.sequence),
-            false => 0,
-        };
-        if let Some(first) = first {
-            #[cfg(madsim)]
-            ringfence_probes::hit(ringfence_probes::marks::RETRY_REMEMBERED);
-            return Result::clone(&first.result);
-        }
-        self.state.admit(request)?;
-        let result = self.command(request);
-        // The command may have closed the session.
-        let first = FirstReply { command: hash, result: Arc::new(result.clone()) };
-        let bytes_max = limits::at(self.state.level).retry_bytes_max;
-        let remembered = self.state.sessions.retries(id.session, |retries| {
-            retries.remember(id.sequence, first, keeps_from.min(id.sequence), bytes_max);
-        });
-        if remembered.is_some() {
-            self.digest.tag(tag::REMEMBER).number(id.session.0).number(id.sequence).number(hash).flag(result.is_ok());
-        }
-        result
-    }
-
-    fn now(&mut self, request: &Request) -> Result<Reply, Refusal> {
-        self.state.admit(request)?;
-        self.command(request)
-    }
-
-    fn command(&mut self, Request { command, by, .. }: &Request) -> Result<Reply, Refusal> {
-        command.check(self.state.level)?;
-        match command {
-            Command::Txn(txn) => self.txn(txn),
-            Command::Tree(tree) => self.tree(tree),
-            Command::Compact { revision } => self.compact(*revision),
-            Command::OpenSession(session) => self.open_session(session),
-            Command::RenewSessions { ids } => Ok(self.renew_sessions(ids)),
-            Command::AttachSession { id, password, connection } => self.attach_session(*id, password, *connection),
-            Command::CloseSession { id } => self.close_session(*id),
-            Command::Claim(claim) => self.claim(claim),
-            Command::Release { name, session, which } => self.release(name, *session, which),
-            Command::ForceRelease { name, token, .. } => self.force_release(name, *token),
-            Command::SetPermits { name, permits } => self.set_permits(name, *permits),
-            Command::Proclaim { name, session, token, value } => self.proclaim(name, *session, *token, value),
-            Command::AdvanceRevision { to } => Ok(self.advance_revision(*to)),
-            Command::ChangeAccess(change) => self.change_access(change, by.as_ref()),
-            Command::RaiseLevel { level } => Ok(self.raise_level(*level)),
-            Command::SetInstance { instance } => Ok(self.set_instance(*instance)),
         }
     }
 

@@ -20,9 +20,7 @@ impl State {
         self.nodes.verify(&self.keyspace)?;
         self.verify_ends()?;
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::QueueMissingInSnapshot) {
-            return Ok(());
-        }
+        ringfence_probes::plant!(QueueMissingInSnapshot => return Ok(()));
         self.verify_claims()
     }
 

@@ -162,7 +162,7 @@ impl Replica {
     /// Planted bug: shows observers an entry's effect before it is committed.
     #[cfg(madsim)]
     pub fn foresee(&self, entry: &Entry) {
-        if ringfence_probes::on(ringfence_probes::Bug::UncommittedEvent) {
+        if ringfence_probes::plant!(UncommittedEvent) {
             let (_, mut state) = self.state();
             let outcome = state.apply(entry);
             // No real entry with requests has index 0, so the checkers can recognise this one.
@@ -176,7 +176,7 @@ impl Replica {
     #[cfg(madsim)]
     fn by_own_clock(entry: &Entry) -> Entry {
         let mut entry = entry.clone();
-        if ringfence_probes::on(ringfence_probes::Bug::ExpiryByFollowersClock) {
+        if ringfence_probes::plant!(ExpiryByFollowersClock) {
             let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
             let since = u64::try_from(now.as_millis()).unwrap_or(u64::MAX).saturating_sub(entry.wall_ms);
             entry.clock_ms = entry.clock_ms.saturating_add(since);
@@ -212,14 +212,14 @@ impl Replica {
         (applied.index, applied.state.clone())
     }
 
-    /// Calls `look` between two entries, with the state and its revision. Observers have seen
-    /// everything in that state, and see nothing more until `look` returns, so it must be quick.
-    pub fn between_entries<T>(&self, look: impl FnOnce(State, Revision) -> T) -> T {
+    /// Calls `action` between two entries, with the state and its revision. Observers have seen
+    /// everything in that state, and see nothing more until `action` returns, so it must be quick.
+    pub fn between_entries<T>(&self, action: impl FnOnce(State, Revision) -> T) -> T {
         let _no_entry_is_applied = self.observers.read();
         let applied = self.applied.read();
         let (state, revision) = (applied.state.clone(), applied.revision);
         drop(applied);
-        look(state, revision)
+        action(state, revision)
     }
 
     /// Index of the last entry that was applied; 0 before the first.

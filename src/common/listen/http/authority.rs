@@ -78,7 +78,7 @@ impl<C> Readable<C> {
             let passes = self.pass.min(bytes.len() - at);
             self.pass -= passes;
             at += passes;
-            match look(&bytes[at..]) {
+            match parse_frame(&bytes[at..]) {
                 Frame::Fine(length) => self.pass = length,
                 Frame::Begun | Frame::Unreadable(..) => return at,
             }
@@ -91,7 +91,7 @@ impl<C> Readable<C> {
             let mut held = std::mem::take(&mut self.held);
             let passes = self.passes(&held);
             self.ready.extend_from_slice(&held.split_to(passes));
-            if let Frame::Unreadable(length, value) = look(&held) {
+            if let Frame::Unreadable(length, value) = parse_frame(&held) {
                 self.ready.extend_from_slice(&replaced(&held[..length], value));
                 held.advance(length);
                 self.held = held;
@@ -177,7 +177,7 @@ struct Value {
     with_name: bool,
 }
 
-fn look(bytes: &[u8]) -> Frame {
+fn parse_frame(bytes: &[u8]) -> Frame {
     let Some(&[high, middle, low, kind, flags, ..]) = bytes.first_chunk::<FRAME_HEAD_BYTES>() else {
         return Frame::Begun;
     };

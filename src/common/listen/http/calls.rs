@@ -22,14 +22,14 @@ use crate::limits::CALLS_PER_TURN;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     Short,
-    Lasting,
+    LongLived,
 }
 
 /// A connection's open calls.
 #[derive(Default)]
 pub struct Calls {
     open: FuturesUnordered<Call>,
-    lasting: usize,
+    long_lived: usize,
     /// The number of calls that may still be polled in this turn.
     left: Arc<AtomicUsize>,
 }
@@ -37,15 +37,15 @@ pub struct Calls {
 impl Calls {
     /// Adds a call, which starts at the next poll.
     pub fn add(&mut self, kind: Kind, call: impl Future<Output = ()> + Send + 'static) {
-        self.lasting += usize::from(kind == Kind::Lasting);
+        self.long_lived += usize::from(kind == Kind::LongLived);
         self.open.push(Call { answers: Box::pin(call), kind, left: self.left.clone() });
     }
 
     /// The number of open calls of a kind.
     pub fn count(&self, kind: Kind) -> usize {
         match kind {
-            Kind::Short => self.open.len() - self.lasting,
-            Kind::Lasting => self.lasting,
+            Kind::Short => self.open.len() - self.long_lived,
+            Kind::LongLived => self.long_lived,
         }
     }
 
@@ -57,7 +57,7 @@ impl Calls {
     /// Polls the calls that were woken, up to the turn's remaining budget.
     pub fn go_on(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(kind)) = self.open.poll_next_unpin(context) {
-            self.lasting -= usize::from(kind == Kind::Lasting);
+            self.long_lived -= usize::from(kind == Kind::LongLived);
         }
     }
 }

@@ -1,32 +1,120 @@
-//! A connection that speaks HTTP/2.
+//! Serves one connection, over HTTP/2 or HTTP/1.1, and routes its requests to their handlers.
 
-use std::{
-    future::{Future, poll_fn, ready},
-    pin::pin,
-    task::Poll,
-};
+use std::future::{Future, poll_fn, ready};
+use std::{net::SocketAddr, pin::pin, task::Poll};
 
+use axum::{Router, extract::ConnectInfo};
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, Either};
 use h2::server::Builder;
-use http::Request;
+use http::{HeaderMap, Request, Response, header::CONTENT_TYPE};
+use hyper::{server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use ringfence_link::watch_over;
 use ringfence_stopping::Stopping;
 use tokio::time::timeout;
-use tonic::Status;
+use tonic::{Status, body::Body};
+use tower::Service;
 
 use super::{
-    Answers, Client,
-    authority::Readable,
+    authority::{self, Readable},
     calls::{Calls, Kind},
-    exchange::{Answer, RequestBody, exchange},
+    exchange::{Answer, RequestBody, dated, exchange, unbuffered},
+    idle::HeadTimer,
     pings::Pings,
 };
 use crate::{
-    Connection,
+    CertificateName, Connection,
     limits::{
-        CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, LASTING_CALLS_MAX, PENDING_RESETS_MAX,
-        REQUESTS_OPEN_MAX, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
+        CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT,
+        KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LASTING_CALLS_MAX, PENDING_RESETS_MAX, REQUESTS_OPEN_MAX,
+        STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
     },
 };
+
+/// The prefix of the content type of all gRPC requests.
+const GRPC: &[u8] = b"application/grpc";
+
+/// The handlers for each kind of request.
+#[derive(Clone)]
+pub struct Answers<C> {
+    /// The handler for gRPC calls.
+    pub calls: C,
+    /// Says by its path whether a call is long-lived: it waits for other clients, or is a stream.
+    pub lasts: fn(&str) -> bool,
+    /// The router for all other requests.
+    pub requests: Router,
+}
+
+/// The client of a connection.
+#[derive(Clone)]
+struct Client {
+    address: Option<SocketAddr>,
+    certificate_name: Option<CertificateName>,
+}
+
+impl Client {
+    fn of(connection: &Connection) -> Self {
+        Self { address: connection.tcp().peer_addr().ok(), certificate_name: connection.certificate_name() }
+    }
+
+    fn attach_certificate_name<B>(&self, request: &mut Request<B>) {
+        if let Some(name) = &self.certificate_name {
+            request.extensions_mut().insert(name.clone());
+        }
+    }
+}
+
+impl<C, F> Answers<C>
+where
+    C: Fn(Request<RequestBody>) -> F + 'static,
+    F: Future<Output = Answer> + 'static,
+{
+    /// Classifies a request. All that aren't gRPC count as long-lived, because one may hold a lock.
+    fn kind<B>(&self, request: &Request<B>) -> Kind {
+        let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
+        if is_short { Kind::Short } else { Kind::LongLived }
+    }
+
+    /// Answers an HTTP/2 request. gRPC is served only here. Browsers use HTTP/2 only with TLS, so a
+    /// page can't reach gRPC through DNS rebinding.
+    fn answer(
+        &self,
+        mut request: Request<RequestBody>,
+        client: &Client,
+    ) -> Either<F, impl Future<Output = Answer> + Send + use<C, F>> {
+        if is_grpc(request.headers()) {
+            client.attach_certificate_name(&mut request);
+            return Either::Left((self.calls)(request));
+        }
+        let answer = request_answer(&self.requests, authority::without_none(request), client);
+        Either::Right(answer.map(|response| Answer::Response(dated(response.map(Body::new)))))
+    }
+}
+
+fn request_answer<B>(
+    router: &Router,
+    mut request: Request<B>,
+    client: &Client,
+) -> BoxFuture<'static, Response<axum::body::Body>>
+where
+    B: http_body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
+{
+    client.attach_certificate_name(&mut request);
+    if let Some(address) = client.address {
+        request.extensions_mut().insert(ConnectInfo(address));
+    }
+    let answer = router.clone().call(request);
+    Box::pin(async move {
+        let Ok(response) = answer.await;
+        unbuffered(response)
+    })
+}
+
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC))
+}
 
 fn settings() -> Builder {
     let mut settings = Builder::new();
@@ -51,7 +139,7 @@ where
     C: Fn(Request<RequestBody>) -> F + 'static,
     F: Future<Output = Answer> + Send + 'static,
 {
-    let (client, heard) = (Client::of(&connection), connection.last_heard());
+    let (client, last_heard) = (Client::of(&connection), connection.last_heard());
     let mut http = tokio::select! {
         biased;
         () = closing.wait() => return Ok(()),
@@ -60,10 +148,10 @@ where
             Err(_) => return Ok(()),
         },
     };
-    let (mut calls, mut pings) = (Calls::default(), Pings::new(http.ping_pong(), heard));
-    let (mut closes, mut ending) = (pin!(closing.wait()), false);
+    let (mut calls, mut pings) = (Calls::default(), Pings::new(http.ping_pong(), last_heard));
+    let (mut closed_signal, mut ending) = (pin!(closing.wait()), false);
     poll_fn(|context| {
-        if !ending && closes.as_mut().poll(context).is_ready() {
+        if !ending && closed_signal.as_mut().poll(context).is_ready() {
             ending = true;
             http.graceful_shutdown();
         }
@@ -87,7 +175,7 @@ where
                 let Some((request, respond)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
                 any = true;
                 match answers.kind(&request) {
-                    Kind::Lasting if calls.count(Kind::Lasting) >= LASTING_CALLS_MAX => {
+                    Kind::LongLived if calls.count(Kind::LongLived) >= LASTING_CALLS_MAX => {
                         calls.add(Kind::Short, exchange(respond, ready(Answer::Unary(Err(too_many())))));
                     }
                     kind => {
@@ -103,4 +191,28 @@ where
         }
     })
     .await
+}
+
+pub async fn run_http1(
+    mut connection: Connection,
+    requests: Router,
+    closing: Stopping,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    // Use TCP keepalive to detect a dead client. HTTP/2 has pings instead.
+    watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
+    let client = Client::of(&connection);
+    let service =
+        service_fn(move |request| request_answer(&requests, request, &client).map(Ok::<_, std::convert::Infallible>));
+    let http = http1::Builder::new()
+        .timer(HeadTimer::new(connection.last_heard()))
+        .header_read_timeout(IDLE_TIMEOUT)
+        .max_buf_size(HTTP1_BUFFER_BYTES)
+        .serve_connection(TokioIo::new(connection), service);
+    let mut http = pin!(http);
+    tokio::select! {
+        biased;
+        ended = &mut http => return Ok(ended?),
+        () = closing.wait() => http.as_mut().graceful_shutdown(),
+    }
+    Ok(http.await?)
 }

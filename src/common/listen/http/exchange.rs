@@ -7,20 +7,24 @@ use std::{
     time::SystemTime,
 };
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
+use bytes::{BufMut, Bytes};
+use futures::{future::BoxFuture, stream};
 use h2::{Reason, RecvStream, SendStream, server::SendResponse};
 use http::{
-    HeaderMap, HeaderValue, Response,
-    header::{CONTENT_TYPE, DATE},
+    Extensions, HeaderMap, HeaderName, HeaderValue, Response,
+    header::{CONTENT_LENGTH, CONTENT_TYPE, DATE},
 };
 use http_body::{Body as HttpBody, Frame};
-use tonic::body::Body;
+use http_body_util::StreamBody;
+use tonic::{Status, body::Body};
 
-use super::{
-    unary::{Message, Outcome},
-    unbuffered,
-};
+/// The size of a message's prefix: a byte for compression, and the length.
+pub(super) const FRAME_HEAD_BYTES: usize = 5;
+/// This header tells nginx to forward each part of a response at once.
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+/// The result of a call.
+pub type Outcome = Result<Message, Status>;
 
 /// The answer to a request.
 pub enum Answer {
@@ -30,6 +34,44 @@ pub enum Answer {
     Begun(BoxFuture<'static, Outcome>),
     /// Any other response.
     Response(Response<Body>),
+}
+
+/// The message of an answer.
+pub struct Message {
+    /// The message with its length prefix, as sent on the wire.
+    framed: Bytes,
+    /// The extensions that the service passes to the transport.
+    pub extensions: Extensions,
+}
+
+impl Message {
+    pub(super) fn of<A: prost::Message>(response: tonic::Response<A>) -> Outcome {
+        let (_, message, extensions) = response.into_parts();
+        let length = message.encoded_len();
+        let mut framed = Vec::with_capacity(FRAME_HEAD_BYTES + length);
+        framed.put_u8(0);
+        framed.put_u32(u32::try_from(length).map_err(|_| Status::internal("the answer is too long"))?);
+        message.encode(&mut framed).map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Self { framed: framed.into(), extensions })
+    }
+
+    /// The trailers of a successful call.
+    fn trailers() -> HeaderMap {
+        let mut trailers = HeaderMap::with_capacity(1);
+        trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+        trailers
+    }
+}
+
+impl From<Message> for Response<Body> {
+    fn from(Message { framed, extensions }: Message) -> Self {
+        let frames = [Frame::data(framed), Frame::trailers(Message::trailers())];
+        let frames = stream::iter(frames.map(Ok::<_, Status>));
+        let mut response = Self::new(Body::new(StreamBody::new(frames)));
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        *response.extensions_mut() = extensions;
+        response
+    }
 }
 
 /// The body of a request.
@@ -187,6 +229,15 @@ async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), 
 pub fn dated(mut response: Response<Body>) -> Response<Body> {
     if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
         response.headers_mut().entry(DATE).or_insert(now);
+    }
+    response
+}
+
+/// Asks proxies not to buffer a response whose length is unknown when it begins.
+pub fn unbuffered<B: HttpBody>(mut response: Response<B>) -> Response<B> {
+    let is_streamed = response.body().size_hint().exact().is_none() && !response.headers().contains_key(CONTENT_LENGTH);
+    if is_streamed {
+        response.headers_mut().insert(BUFFERING, HeaderValue::from_static("no"));
     }
     response
 }

@@ -2,23 +2,18 @@
 
 use std::{collections::HashMap, future::Future};
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures::{future::BoxFuture, stream};
-use http::{Extensions, HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
-use http_body::Frame;
-use http_body_util::StreamBody;
-use tonic::{Status, body::Body, metadata::MetadataMap};
+use bytes::{Buf, Bytes, BytesMut};
+use futures::future::BoxFuture;
+use http::Request;
+use tonic::{Status, metadata::MetadataMap};
 
-use super::RequestBody;
+use super::exchange::{FRAME_HEAD_BYTES, RequestBody};
+pub use super::exchange::{Message, Outcome};
 use crate::limits::MESSAGE_BYTES_MAX;
 
-/// The size of a message's prefix: a byte for compression, and the length.
-const FRAME_HEAD_BYTES: usize = 5;
 /// The header that names a request's compression.
 const ENCODING: &str = "grpc-encoding";
 
-/// The result of a call.
-pub type Outcome = Result<Message, Status>;
 /// Answers a request.
 pub type Method<C> = Box<dyn Fn(C, Request<RequestBody>) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
@@ -67,44 +62,6 @@ impl<C: Send + 'static> Unary<C> {
     pub fn method(&self, request: &Request<RequestBody>) -> Option<&Method<C>> {
         let method = self.0.get(request.uri().path())?;
         request.headers().get(ENCODING).is_none_or(|encoding| encoding == "identity").then_some(method)
-    }
-}
-
-/// The message of an answer.
-pub struct Message {
-    /// The message with its length prefix, as sent on the wire.
-    pub(super) framed: Bytes,
-    /// The extensions that the service passes to the transport.
-    pub extensions: Extensions,
-}
-
-impl Message {
-    fn of<A: prost::Message>(response: tonic::Response<A>) -> Outcome {
-        let (_, message, extensions) = response.into_parts();
-        let length = message.encoded_len();
-        let mut framed = Vec::with_capacity(FRAME_HEAD_BYTES + length);
-        framed.put_u8(0);
-        framed.put_u32(u32::try_from(length).map_err(|_| Status::internal("the answer is too long"))?);
-        message.encode(&mut framed).map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Self { framed: framed.into(), extensions })
-    }
-
-    /// The trailers of a successful call.
-    pub(super) fn trailers() -> HeaderMap {
-        let mut trailers = HeaderMap::with_capacity(1);
-        trailers.insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
-        trailers
-    }
-}
-
-impl From<Message> for Response<Body> {
-    fn from(Message { framed, extensions }: Message) -> Self {
-        let frames = [Frame::data(framed), Frame::trailers(Message::trailers())];
-        let frames = stream::iter(frames.map(Ok::<_, Status>));
-        let mut response = Self::new(Body::new(StreamBody::new(frames)));
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        *response.extensions_mut() = extensions;
-        response
     }
 }
 

@@ -76,9 +76,7 @@ impl State {
         #[cfg(madsim)]
         ringfence_probes::hit(ringfence_probes::marks::RULES_CHANGED);
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::RulesNotLookedAtAgain) {
-            return Ok(());
-        }
+        ringfence_probes::plant!(RulesNotLookedAtAgain => return Ok(()));
         Err(Refusal::RulesChanged { rules })
     }
 

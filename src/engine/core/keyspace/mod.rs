@@ -290,7 +290,7 @@ impl Keyspace {
     /// Planted bug: derives the revision from the live keys, as if the snapshot lacked it.
     #[cfg(madsim)]
     pub fn forget_revision_by_mistake(&mut self) {
-        if ringfence_probes::on(ringfence_probes::Bug::TokenResetBySnapshot) {
+        if ringfence_probes::plant!(TokenResetBySnapshot) {
             let newest = self.live.iter().map(PackedVersion::mod_revision).max();
             self.revision = newest.unwrap_or(0);
         }

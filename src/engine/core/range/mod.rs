@@ -248,13 +248,13 @@ impl Filling<'_> {
             self.answer.count += u64::from(self.counts);
             return ControlFlow::Continue(());
         }
-        if self.has_room(version.key(), || version.size())? {
-            self.tell(version);
+        if self.has_space(version.key(), || version.size())? {
+            self.push_version(version);
         }
         ControlFlow::Continue(())
     }
 
-    fn tell(&mut self, version: &PackedVersion) {
+    fn push_version(&mut self, version: &PackedVersion) {
         self.answer.keys.push(if self.range.keys_only { version.unpack_key() } else { version.unpack() });
     }
 
@@ -268,23 +268,23 @@ impl Filling<'_> {
         if self.range.filter != Filter::default() {
             return Ok(self.add(&keyspace.read(version, revision)?));
         }
-        let room = self.has_room(version.key(), || version.size());
-        if room == ControlFlow::Continue(true) {
-            self.tell(&keyspace.read(version, revision)?);
+        let space = self.has_space(version.key(), || version.size());
+        if space == ControlFlow::Continue(true) {
+            self.push_version(&keyspace.read(version, revision)?);
         }
-        Ok(room.map_continue(drop))
+        Ok(space.map_continue(drop))
     }
 
     /// As [`Self::add`], for a path that isn't a key itself but has keys below it.
     fn add_path(&mut self, path: &Bytes) -> ControlFlow<()> {
-        if self.has_room(path, || path.len())? {
+        if self.has_space(path, || path.len())? {
             self.answer.keys.push(KeyVersion { key: path.clone(), ..KeyVersion::default() });
         }
         ControlFlow::Continue(())
     }
 
     /// Counts an entry, and says whether the answer includes it. `size` covers key and value.
-    fn has_room(&mut self, key: &[u8], size: impl FnOnce() -> usize) -> ControlFlow<(), bool> {
+    fn has_space(&mut self, key: &[u8], size: impl FnOnce() -> usize) -> ControlFlow<(), bool> {
         let Self { range, limit, budget, counts, answer, .. } = self;
         answer.count += 1;
         if range.count_only || answer.more {
@@ -346,9 +346,7 @@ fn children<V: Borrow<[u8]>>(
         // "0" follows "/" in byte order, so this skips all keys below the child.
         rest.start = [&child[..], b"0"].concat().into();
         #[cfg(madsim)]
-        if ringfence_probes::on(ringfence_probes::Bug::PathListedTwice) {
-            rest.start = after(version.borrow());
-        }
+        ringfence_probes::plant!(PathListedTwice => rest.start = after(version.borrow()));
         if !is_key(&child) {
             found.push(Child::Path(child));
         }

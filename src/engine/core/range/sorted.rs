@@ -2,7 +2,7 @@
 
 use super::{Filling, Ties};
 use crate::check::check_limit;
-use crate::claims::name_above;
+use crate::claim_keys::name_above;
 use crate::command::Revision;
 use crate::keyspace::{Keyspace, PackedVersion};
 use crate::limits::SORT_KEYS_MAX;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::check::{
     SEQUENTIAL_DIGITS, check_end, check_key, check_limit, check_name, check_session, check_span, duplicate, span_bytes,
 };
-use crate::claims::split_claim_key;
+use crate::claim_keys::split_claim_key;
 use crate::command::{Compare, Delete, Op, Put, PutClaim, PutEnd, SetEnd, Span, Target, Txn};
 use crate::levels::LEVEL_ETCD;
 use crate::limits::{self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};

@@ -12,12 +12,12 @@ use crate::state::State;
 pub(super) struct Comparing<'a> {
     state: &'a State,
     /// The number of keys that range comparisons have visited.
-    looked_at: usize,
+    keys_visited: usize,
 }
 
 impl<'a> Comparing<'a> {
     pub fn new(state: &'a State) -> Self {
-        Self { state, looked_at: 0 }
+        Self { state, keys_visited: 0 }
     }
 
     /// Whether all comparisons hold. Stops at the first that fails.
@@ -48,15 +48,13 @@ impl<'a> Comparing<'a> {
             return Ok(satisfies(self.state, None, compare));
         }
         for version in found {
-            self.looked_at += 1;
-            check_limit("compared keys", self.looked_at, COMPARE_KEYS_MAX)?;
+            self.keys_visited += 1;
+            check_limit("compared keys", self.keys_visited, COMPARE_KEYS_MAX)?;
             if !satisfies(self.state, Some(version), compare) {
                 return Ok(false);
             }
             #[cfg(madsim)]
-            if ringfence_probes::on(ringfence_probes::Bug::FirstKeyCompared) {
-                break;
-            }
+            ringfence_probes::plant!(FirstKeyCompared => break);
         }
         Ok(true)
     }

@@ -146,10 +146,7 @@ impl Step<'_> {
         }
         let revision = self.commit(draft);
         #[cfg(madsim)]
-        queues.retain(|name| {
-            let is_left = self.state.queues.get(name).is_some_and(|queue| queue.owners() == 0 && queue.waiting() > 0);
-            !is_left || !ringfence_probes::on(ringfence_probes::Bug::DeletedClaimHasNoHeir)
-        });
+        crate::mistakes::skip_ownerless(&mut queues, &self.state.queues);
         queues.iter().for_each(|name| self.settle(name));
         Ok((revision, results))
     }
@@ -160,7 +157,7 @@ impl Step<'_> {
         let changes_claim = before.as_ref().is_some_and(PackedVersion::is_claim);
         let anew = put.anew;
         #[cfg(madsim)]
-        let anew = anew && !ringfence_probes::on(ringfence_probes::Bug::AnewKeepsCreation);
+        let anew = anew && !ringfence_probes::plant!(AnewKeepsCreation);
         let written = KeyWrite { key, value: planned.value(), session, claim: joins || changes_claim, anew };
         self.put_over(draft, &written, before.as_ref());
         match put.end {
@@ -175,7 +172,7 @@ impl Step<'_> {
             queues.extend(self.join_by_put(&key, session, draft.revision));
         }
         #[cfg(madsim)]
-        let changes_claim = changes_claim && !ringfence_probes::on(ringfence_probes::Bug::PutProclaimsUnseen);
+        let changes_claim = changes_claim && !ringfence_probes::plant!(PutProclaimsUnseen);
         if changes_claim
             && let Some((name, token)) = self.state.claim_of(&key)
             && self.state.is_owner(&name, token)

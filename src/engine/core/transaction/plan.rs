@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::check::{SEQUENTIAL_DIGITS, check_limit, duplicate};
-use crate::claims::split_claim_key;
+use crate::claim_keys::split_claim_key;
 use crate::command::{Delete, Op, Put, PutClaim, PutEnd, SessionId, SetEnd, Span};
 use crate::keyspace::{PackedVersion, name as readable};
 use crate::limits::{

@@ -13,10 +13,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, Vector};
 
+use super::packed::PackedVersion;
 use crate::command::Revision;
+use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
 pub(crate) use past_version::PastVersion;
-use spills::Spills;
+use past_version::SpillLocation;
 pub(super) use spills::Unreadable;
+use spills::{CHECKSUM_BYTES, Spills, checksum};
 use versions::Versions;
 
 /// Past versions, indexed by key and by revision. Clones share structure.
@@ -195,5 +198,80 @@ impl History {
             self.by_key.remove(key);
         }
         bytes
+    }
+
+    /// Returns the complete version, reading it from its spill if necessary.
+    pub fn read(&self, version: &PastVersion) -> Result<PackedVersion, Unreadable> {
+        match version.in_memory() {
+            Ok(packed) => Ok(packed.clone()),
+            Err(location) => {
+                #[cfg(madsim)]
+                ringfence_probes::hit(ringfence_probes::marks::HISTORY_READ_BACK);
+                self.spills.read(version, location)
+            }
+        }
+    }
+
+    /// See [`crate::State::replaced`].
+    pub fn replaced(&self, limits: &SpillLimits, compacted: Revision) -> Option<SpillBatch> {
+        let after = self.spills.until.max(compacted);
+        let mut batch = SpillBatch { after: self.spills.until, until: after, versions: Vec::new(), bytes: Vec::new() };
+        let revisions = self.revisions_from(after + 1).take(limits.revisions_max);
+        for revision in revisions.take_while(|revision| revision.revision() <= limits.upto) {
+            if batch.bytes.len() >= limits.bytes_max {
+                break;
+            }
+            batch.until = revision.revision();
+            // Find the versions that this revision replaced.
+            let replaced = revision.versions().iter().filter_map(|version| self.at(version.key(), batch.until - 1));
+            for (version, packed) in replaced.filter_map(|version| Some((version, version.in_memory().ok()?))) {
+                if packed.value().len() >= limits.value_bytes_min {
+                    batch.bytes.extend_from_slice(&checksum(version, packed.as_ref()));
+                    batch.bytes.extend_from_slice(packed.as_ref());
+                    batch.versions.push(version.clone());
+                }
+            }
+        }
+        (batch.until > after).then_some(batch)
+    }
+
+    /// See [`crate::State::spill`].
+    pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize, compacted: Revision) -> bool {
+        // Ignore a batch that was gathered from another state.
+        if ![batch.after, batch.until].contains(&self.spills.until) {
+            return false;
+        }
+        self.spills.until = batch.until;
+        if batch.versions.len() == 0 || batch.until <= compacted {
+            return false;
+        }
+        let spill = self.spills.number(&batch.spill, batch.until);
+        for version in batch.versions.by_ref().take(versions_max) {
+            // A batch holds only versions that are in memory.
+            let Ok(packed) = version.in_memory() else { continue };
+            let bytes = packed.as_ref().len() as u64;
+            let location = SpillLocation { spill, offset: batch.offset, bytes, size: packed.size() as u64 };
+            batch.offset += CHECKSUM_BYTES as u64 + bytes;
+            // This does nothing if the version was compacted meanwhile.
+            self.replace(&version, &PastVersion::spilled(packed, location));
+        }
+        batch.versions.len() > 0
+    }
+
+    /// Replaces a version with `other` in both indexes, where it is still present.
+    fn replace(&mut self, version: &PastVersion, other: &PastVersion) {
+        let revision = version.mod_revision();
+        if let Some(versions) = self.by_key.get_mut(version.key())
+            && let Ok(index) = versions.find(revision)
+            && let Some(found) = Arc::make_mut(versions).get_mut(index).filter(|found| found.is(version))
+        {
+            *found = other.clone();
+        }
+        if let Ok(index) = self.find_revision(revision)
+            && let Some(listed) = self.revisions.get_mut(index)
+            && let Some(found) = listed.versions_mut().iter_mut().find(|found| found.is(version))
+        {
+            *found = other.clone();
+        }
     }
 }

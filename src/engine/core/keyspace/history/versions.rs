@@ -16,7 +16,7 @@ const SHORT_MAX: usize = 256;
 
 /// One key's past versions, in a plain or a persistent list.
 #[derive(Clone, Debug)]
-pub(in crate::keyspace) enum Versions {
+pub(crate) enum Versions {
     Short(VecDeque<PastVersion>),
     Long(Box<Vector<PastVersion>>),
 }

@@ -11,7 +11,7 @@ use ringfence_core::{
     SessionKind, SetEnd, Span, Target, Txn,
 };
 
-use crate::doors;
+use crate::level_2;
 
 const ATTACHED: SessionId = SessionId(9);
 /// The longest path of level 3.
@@ -134,7 +134,7 @@ fn log(steps: Vec<(u64, Vec<Command>)>) -> Vec<Entry> {
 
 pub fn entries() -> impl Strategy<Value = Vec<Entry>> {
     let close = Just(Command::CloseSession { id: ATTACHED });
-    let command = prop_oneof![20 => tree(), 6 => txn(), 6 => doors::command(), 1 => close];
+    let command = prop_oneof![20 => tree(), 6 => txn(), 6 => level_2::command(), 1 => close];
     let step_ms = prop_oneof![10 => 0..300_u64, 1 => Just(30_000)];
     vec((step_ms, vec(command, 1..4)), 10..40).prop_map(log)
 }

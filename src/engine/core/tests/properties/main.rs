@@ -1,9 +1,9 @@
 //! Properties that hold for every log.
 
 mod access;
-mod doors;
 mod generate;
 mod large_tree;
+mod level_2;
 mod level_3;
 mod model;
 mod order;
@@ -72,7 +72,7 @@ fn assert_same_outcome(one: &Outcome, other: &Outcome) {
 
 /// Generates a log of feature level 1 or 2.
 fn logs(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
-    prop_oneof![generate::entries(length.clone()), doors::entries(length)]
+    prop_oneof![generate::entries(length.clone()), level_2::entries(length)]
 }
 
 proptest! {
@@ -163,7 +163,7 @@ proptest! {
 
     /// A request that is refused leaves the state as an entry without it would.
     #[test]
-    fn a_refused_request_changes_nothing(entries in logs(1..25), command in doors::command()) {
+    fn a_refused_request_changes_nothing(entries in logs(1..25), command in level_2::command()) {
         let mut state = State::default();
         for entry in &entries {
             state.apply(entry);

@@ -17,7 +17,7 @@ use ringfence_core::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{doors, generate, level_3};
+use crate::{generate, level_2, level_3};
 
 /// The number of logs of each kind.
 const LOGS: usize = 192;
@@ -125,7 +125,7 @@ fn logs() -> Vec<Vec<Entry>> {
 }
 
 fn logs_of_level_2() -> Vec<Vec<Entry>> {
-    let (mut runner, any) = (TestRunner::deterministic(), doors::entries(1..60));
+    let (mut runner, any) = (TestRunner::deterministic(), level_2::entries(1..60));
     up_to_level(2, (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current()).collect())
 }
 

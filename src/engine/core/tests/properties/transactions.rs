@@ -9,7 +9,7 @@ use ringfence_core::{
     Command, Compare, Entry, KeyVersion, Op, OpReply, Relation, Reply, Span, State, Target, Txn, TxnReply,
 };
 
-use crate::{all, doors, stats};
+use crate::{all, level_2, stats};
 
 type Map = BTreeMap<Bytes, KeyVersion>;
 
@@ -148,7 +148,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn transactions_match_the_map_model(entries in doors::entries(1..20), txns in prop::collection::vec(doors::txn(), 1..6)) {
+    fn transactions_match_the_map_model(entries in level_2::entries(1..20), txns in prop::collection::vec(level_2::txn(), 1..6)) {
         let mut state = State::default();
         for entry in &entries {
             state.apply(entry);
