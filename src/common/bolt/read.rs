@@ -64,7 +64,7 @@ impl<R: Read + Seek> Database<R> {
             let second = meta_at(place.into())?.filter(|second| second.page_bytes == place);
             newest = newest.into_iter().chain(second).max_by_key(|meta| meta.transaction);
         }
-        let meta = newest.ok_or_else(|| damaged("neither of its first two pages is right"))?;
+        let meta = newest.ok_or_else(|| damaged("neither of its first two pages is a valid meta page"))?;
         let bytes = input.seek(SeekFrom::End(0))?;
         if bytes < meta.bytes() {
             let what = format!("it is cut off: it has {bytes} bytes, and should have {}", meta.bytes());
@@ -106,7 +106,7 @@ impl<R: Read + Seek> Database<R> {
                     .try_for_each(|element| each(&element.ok_or_else(|| damaged("a small bucket is damaged"))?))
             }
             Some(root) => self.walk(root, &mut each),
-            None => Err(damaged("a bucket has no place")),
+            None => Err(damaged("a bucket's header is missing")),
         }
     }
 
@@ -121,7 +121,7 @@ impl<R: Read + Seek> Database<R> {
         // Each page appears at most once in the tree.
         let pages = page.len() as u64 / u64::from(self.meta.page_bytes);
         let left = walk.left.checked_sub(pages).filter(|_| height < HEIGHT_MAX);
-        walk.left = left.ok_or_else(|| wrong("it leads in a circle"))?;
+        walk.left = left.ok_or_else(|| wrong("its references form a cycle"))?;
         let mut below = Vec::new();
         for element in elements(&page) {
             let element = element.ok_or_else(|| wrong("an element is outside of it"))?;
@@ -152,7 +152,7 @@ impl<R: Read + Seek> Database<R> {
         self.input.read_exact(&mut page)?;
         let kind = number16(&page, 8).unwrap_or_default();
         if number64(&page, 0) != Some(number) || ![kind::BRANCH, kind::LEAF].contains(&kind) {
-            return Err(wrong("it is of another place or kind"));
+            return Err(wrong("its header has the wrong page number or type"));
         }
         let more = u64::from(number32(&page, 12).unwrap_or_default());
         let bytes = (more + 1) * page_bytes;

@@ -28,7 +28,7 @@ pub enum NotText {
     #[error("is UTF-32; save it as UTF-8")]
     Utf32,
     /// Binary data, such as a program, an archive or a picture.
-    #[error("is no text: it has zero bytes")]
+    #[error("is no text: it has NUL bytes")]
     Binary,
 }
 
@@ -80,7 +80,7 @@ pub fn pasted(line: &str) -> Option<&'static str> {
         return Some("it has typographic quotes: write \" instead");
     }
     found(&['\u{a0}', '\u{202f}', '\u{2009}', '\u{200b}', MARK])
-        .then_some("it has a blank that is none, such as a no-break space: write a plain one instead")
+        .then_some("it has an unusual space character, such as a no-break space: write a plain space instead")
 }
 
 /// Removes byte-order marks, and converts marked UTF-16 to UTF-8.

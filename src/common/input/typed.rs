@@ -23,7 +23,7 @@ pub enum Unclear {
     #[error("has {0}, which only a shell understands; write the value itself")]
     Shell(&'static str),
     /// A comment after the value, as in an environment file.
-    #[error("has a # after a blank; no comment can stand there: leave it out, or put quotes around all of the value")]
+    #[error("has a # after a blank; no comment is allowed there: leave it out, or put quotes around all of the value")]
     Comment,
     /// A URL instead of a path.
     #[error("is a URL; write the path alone")]

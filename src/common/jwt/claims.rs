@@ -51,7 +51,7 @@ impl Claims {
             );
         }
         let (until, now) = (seconds("exp", &exp)?, now());
-        let until = until.ok_or("the token lacks its end: exp must be a number of seconds since 1970")?;
+        let until = until.ok_or("the token lacks its expiry time: exp must be a number of seconds since 1970")?;
         if until.saturating_add(LEEWAY) < now {
             return Err("the token has expired".into());
         }

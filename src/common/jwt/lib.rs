@@ -63,7 +63,7 @@ pub enum JwtError {
         why: String,
     },
     /// This algorithm isn't supported.
-    #[error("{0:?} is no algorithm that is taken: RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA are")]
+    #[error("{0:?} is not a supported algorithm; use RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA")]
     Algorithm(String),
 }
 
@@ -183,7 +183,7 @@ impl Issuer {
     /// As [`Issuer::verify`]. It is [`UNKNOWN_KEY`] if newer keys could help.
     pub fn verify_claims(&self, token: &str) -> Result<Verified, Cow<'static, str>> {
         self.generation();
-        let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is none that is taken here")?;
+        let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is not accepted here")?;
         if !self.allowed.contains(&header.alg) {
             let allowed = self.allowed.iter().map(|allowed| format!("{allowed:?}")).collect::<Vec<_>>().join(", ");
             return Err(format!("the token is signed by {:?}, and must be by one of {allowed}", header.alg).into());

@@ -83,12 +83,12 @@ impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
                 // No wake-up is needed: `Answered` polls this stream, and checks the flag
                 // afterwards.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
-                None => return Poll::Ready(Some(Err(Status::cancelled("the other side has gone")))),
+                None => return Poll::Ready(Some(Err(Status::cancelled("the other side has disconnected")))),
                 Some(_) => return Poll::Ready(message),
             }
         }
         if self.silence.as_mut().is_some_and(|silence| silence.is_alone(context)) {
-            return Poll::Ready(Some(Err(Status::deadline_exceeded("the other side says nothing"))));
+            return Poll::Ready(Some(Err(Status::deadline_exceeded("the other side has been silent for too long"))));
         }
         Poll::Pending
     }

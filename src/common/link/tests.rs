@@ -170,7 +170,7 @@ async fn messages_and_pings_are_answered() {
         assert_eq!(here.next().await.unwrap().unwrap().call, call);
     }
     here.close().await.unwrap();
-    assert_eq!(here.next().await.unwrap().unwrap().call, u64::MAX, "it is told as an error");
+    assert_eq!(here.next().await.unwrap().unwrap().call, u64::MAX, "it is reported as an error");
     answering.abort();
 }
 
@@ -184,7 +184,7 @@ async fn pings_keep_a_link_open_and_silence_closes_it() {
         assert_eq!(here.next().await.unwrap().unwrap().call, 0);
     }
     let since = tokio::time::Instant::now();
-    assert_eq!(here.next().await.unwrap().unwrap().call, u64::MAX, "it is told as an error");
+    assert_eq!(here.next().await.unwrap().unwrap().call, u64::MAX, "it is reported as an error");
     assert!(since.elapsed() <= silence_max);
     answering.abort();
 }

@@ -79,7 +79,7 @@ where
                 Some(time) => tokio::time::timeout(time, attended).await.map_err(|_| late())?,
                 None => attended.await,
             };
-            answer.unwrap_or_else(|| Err(Status::cancelled("nobody waits for the answer any more")))
+            answer.unwrap_or_else(|| Err(Status::cancelled("the client no longer waits for the answer")))
         })
     }
 }

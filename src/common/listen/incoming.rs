@@ -313,7 +313,7 @@ impl Connection {
             if read.is_ready() {
                 self.silence = None;
             } else if silence.as_mut().poll(context).is_ready() {
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the connection said nothing")));
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent no data")));
             }
         }
         read

@@ -27,7 +27,7 @@ pub use self::{
     text::Text,
 };
 
-/// Watches that clients have here.
+/// Open watches on this member.
 pub static WATCHES: Gauge = Gauge::new();
 /// Watches that read history, because they started at a past revision or fell behind.
 pub static WATCHES_BEHIND: Gauge = Gauge::new();
@@ -75,12 +75,16 @@ pub fn write(text: &mut Text) {
     for (reason, count) in REFUSALS.rows() {
         text.sample("refusals_total", &[("reason", reason)], count.get());
     }
-    text.family("write_queue_seconds", "histogram", "How long writes wait here before they leave in an entry.");
+    text.family(
+        "write_queue_seconds",
+        "histogram",
+        "Time that writes wait in this member's queue before they are proposed.",
+    );
     for (kind, waited) in WRITE_QUEUE.rows() {
         text.histogram("write_queue_seconds", &[("kind", kind)], waited);
     }
     for (name, help, histogram) in [
-        ("entry_requests", "Requests that leave in one log entry.", &ENTRY_REQUESTS),
+        ("entry_requests", "Requests per proposed log entry.", &ENTRY_REQUESTS),
         (
             "entry_commit_seconds",
             "On the leader, from an entry's proposal until it is committed and applied.",
@@ -95,13 +99,17 @@ pub fn write(text: &mut Text) {
         text.histogram(name, &[], histogram);
     }
     certificates::write(text);
-    text.family("spans_total", "counter", "Parts of traces for a collector, by what became of them.");
+    text.family("spans_total", "counter", "Trace spans for the collector, by outcome.");
     for (outcome, count) in [("sent", &SPANS_SENT), ("dropped", &SPANS_DROPPED)] {
         text.sample("spans_total", &[("outcome", outcome)], count.get());
     }
     for (name, help, gauge) in [
-        ("watches", "Watches that clients have here.", &WATCHES),
-        ("watches_behind", "Watches that read history, since they began there or don't keep up.", &WATCHES_BEHIND),
+        ("watches", "Open watches on this member.", &WATCHES),
+        (
+            "watches_behind",
+            "Watches that read history, because they started in the past or fell behind.",
+            &WATCHES_BEHIND,
+        ),
         ("redis_connections", "Connected Redis clients.", &REDIS_CONNECTIONS),
         ("zookeeper_connections", "Connected ZooKeeper clients.", &ZOOKEEPER_CONNECTIONS),
         ("zookeeper_watches", "Watches of ZooKeeper clients.", &ZOOKEEPER_WATCHES),

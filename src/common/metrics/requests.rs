@@ -219,7 +219,7 @@ pub(crate) fn write(text: &mut Text) {
             .iter()
             .flat_map(|protocol| protocol.methods.rows().map(|(name, method)| (protocol.protocol, name, method)))
     };
-    text.family("requests_total", "counter", "Requests that have ended, by door, method and outcome.");
+    text.family("requests_total", "counter", "Requests that have ended, by protocol (door), method and outcome.");
     for (protocol, name, method) in methods() {
         for ((_, outcome), count) in Outcome::ALL.iter().zip(&method.outcomes) {
             let labels = [("door", protocol), ("method", name), ("outcome", *outcome)];
@@ -257,7 +257,7 @@ mod tests {
         let method = PROTOCOL.methods.row("Kv/Put");
         assert_eq!(method.outcomes.each_ref().map(Counter::get), [0, 0, 1, 0, 0]);
         assert_eq!(method.times.cumulated().last().map(|(_, count)| count), Some(1));
-        assert_eq!(method.ended_by_code(), [0; CODES.len()], "it was no call of gRPC");
+        assert_eq!(method.ended_by_code(), [0; CODES.len()], "it wasn't a gRPC call");
     }
 
     #[test]

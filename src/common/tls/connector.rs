@@ -78,7 +78,7 @@ impl Connector {
     /// The files are unusable, the group has no CAs, or `name` is no host name or IP address.
     pub fn new(group: Group, name: Option<&str>) -> Result<Self, TlsError> {
         let of_name = |name: &str| {
-            let why = "is no name of a host, and no IP address".to_owned();
+            let why = "is neither a host name nor an IP address".to_owned();
             server_name(name).ok_or(TlsError::Form { file: format!("the server name {name:?}"), why })
         };
         let name = name.map(of_name).transpose()?;
@@ -163,7 +163,7 @@ impl<'a> Host<'a> {
         let port = uri.port_u16().ok_or_else(|| ConnectFailure::Untrusted(format!("{uri} names no port")))?;
         let name = connector.name.clone().or_else(|| server_name(host));
         let name = name
-            .ok_or_else(|| ConnectFailure::Untrusted(format!("{host:?} is no host that a certificate could be for")))?;
+            .ok_or_else(|| ConnectFailure::Untrusted(format!("{host:?} is not a valid host name for a certificate")))?;
         Ok(Self { host, port, name })
     }
 
@@ -195,7 +195,7 @@ fn config(material: &Material) -> Result<ClientConfig, TlsError> {
     let roots: Arc<RootCertStore> = material
         .roots
         .clone()
-        .ok_or_else(|| form("is missing; the server's certificate is held against it".to_owned()))?;
+        .ok_or_else(|| form("is missing; it is needed to verify the server's certificate".to_owned()))?;
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let verifier = verifiers::of_servers(&roots).map_err(|error| form(error.to_string()))?;
     // This is safe: the custom verifier delegates to the standard one, and refuses the same

@@ -69,7 +69,7 @@ impl Source {
             return Err(unreadable("it is a directory".to_owned()));
         }
         if !kind.is_file() {
-            return Err(unreadable("it is no file that can be read again and again".to_owned()));
+            return Err(unreadable("it is not a regular file, so it can't be reloaded".to_owned()));
         }
         let mut bytes = Vec::new();
         let opened = File::open(path).map_err(|error| unreadable(error.to_string()))?;

@@ -85,7 +85,7 @@ fn roots(source: &Source, pem: &[u8]) -> Result<RootCertStore, TlsError> {
                 Error::InvalidCertificate(error) => reasons::certificate(&error, "", Some(&alone(&certificate))),
                 other => other.to_string(),
             };
-            form(source, format!("holds what is no certificate of a CA: one {why}"))
+            form(source, format!("holds an invalid CA certificate: it {why}"))
         })?;
     }
     Ok(store)
@@ -135,7 +135,7 @@ fn pair((cert, cert_pem): (&Source, &[u8]), (key, key_pem): (&Source, &[u8])) ->
 fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<UnixTime, TlsError> {
     let mut times = chain.iter().map(validity);
     let first = times.next().flatten();
-    let (from, until) = first.ok_or_else(|| form(source, "holds a certificate without a time of validity"))?;
+    let (from, until) = first.ok_or_else(|| form(source, "holds a certificate without a validity period"))?;
     let file = source.to_string();
     if now > until {
         return Err(TlsError::Expired { file, at: date(until) });
@@ -175,7 +175,7 @@ fn as_members_see_it(
     now: UnixTime,
 ) -> Result<(), String> {
     let Some((own, between)) = chain.split_first() else { return Ok(()) };
-    let name = server_name(host).ok_or_else(|| format!("can't be for {host:?}, which is no host"))?;
+    let name = server_name(host).ok_or_else(|| format!("can't be for {host:?}, which is not a valid host name"))?;
     let describe = |error: Error| match error {
         Error::InvalidCertificate(error) => own_fault(&error, source, &Refused::new(own, between, roots)),
         other => format!("can't be checked: {other}"),
@@ -191,7 +191,7 @@ fn own_fault(error: &CertificateError, source: &Source, refused: &Refused) -> St
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!(
-                "is not signed by a CA of this group{}. The other members hold it against these: name the CA that signed it, put \
+                "is not signed by a CA of this group{}. The other members verify it against these CAs: name the CA that signed it, put \
                  the certificate of an intermediate CA behind it in its file, or take another certificate",
                 refused.signer()
             )

@@ -94,9 +94,7 @@ pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&R
             let [signature, key] = [signature_algorithm_id, public_key_algorithm_id].map(|id| algorithm(id));
             format!("is signed with {signature} by a key of {key}; {SIGNATURES}")
         }
-        CertificateError::BadEncoding => {
-            "is damaged, or no certificate by X.509: have it made and copied again".to_owned()
-        }
+        CertificateError::BadEncoding => "is damaged, or not an X.509 certificate: issue and copy it again".to_owned(),
         CertificateError::Other(other) => {
             let own = refused.and_then(|refused| refused.chain.first()).and_then(|own| Details::read(own));
             match other.0.downcast_ref::<webpki::Error>() {
@@ -148,7 +146,7 @@ fn by_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
         | Error::MaximumPathBuildCallsExceeded
         | Error::MaximumSignatureChecksExceeded
         | Error::MaximumNameConstraintComparisonsExceeded => {
-            "comes with too many others between it and a CA: put only its own chain into its file".to_owned()
+            "comes with too many intermediate certificates: put only its own chain into its file".to_owned()
         }
         other => format!("has contents that X.509 doesn't allow ({other:?}): have it signed again"),
     }
@@ -173,7 +171,7 @@ pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<Str
         ));
     }
     if !own.unknown.is_empty() {
-        found.push(format!("it has critical extensions that few know ({})", own.unknown.join(", ")));
+        found.push(format!("it has critical extensions that few clients support ({})", own.unknown.join(", ")));
     }
     (!found.is_empty()).then(|| found.join("; "))
 }

@@ -110,7 +110,7 @@ fn a_good_group_is_good_and_each_bad_file_is_named() {
     fs::write(files.path("node.der"), [0x30, 0x82, 1, 0, 0, 0]).unwrap();
     assert!(error_of(&with("node.der", "node.key", "ca.pem")).contains("node.der is DER or PKCS#12, and not PEM"));
     fs::write(files.path("cut"), b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();
-    assert!(error_of(&with("node.pem", "node.key", "cut")).contains("cut holds what is no certificate of a CA"));
+    assert!(error_of(&with("node.pem", "node.key", "cut")).contains("cut holds an invalid CA certificate"));
     assert!(error_of(&with("cut", "node.key", "ca.pem")).contains("cut"));
     fs::write(files.path("huge"), vec![b'\n'; (1 << 20) + 1]).unwrap();
     assert!(error_of(&with("huge", "node.key", "ca.pem")).contains("more than 1048576 bytes"));

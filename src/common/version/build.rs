@@ -12,7 +12,7 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     let given = env::var(VARIABLE).ok().filter(|commit| !commit.trim().is_empty());
     let commit: Option<String> = given.map(|commit| commit.trim().chars().take(DIGITS).collect()).or_else(of_checkout);
-    let version = env::var("CARGO_PKG_VERSION").expect("cargo tells the version");
+    let version = env::var("CARGO_PKG_VERSION").expect("cargo sets the version");
     println!("cargo::rustc-env=RINGFENCE_BUILT_FROM={}", commit.as_deref().unwrap_or_default());
     let version = commit.map_or(version.clone(), |commit| format!("{version} ({commit})"));
     println!("cargo::rustc-env=RINGFENCE_VERSION={version}");

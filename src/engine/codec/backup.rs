@@ -68,7 +68,7 @@ pub(crate) fn check(header: &BackupHeader, state: &State) -> io::Result<()> {
     let stats = state.read(&Stats).map_err(io::Error::other)?;
     let said = (header.revision, header.keys, header.sessions, header.queues);
     if said != (stats.revision, stats.keys, stats.sessions, stats.queues) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "its header says otherwise than its records"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "its header contradicts its records"));
     }
     Ok(())
 }

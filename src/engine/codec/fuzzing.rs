@@ -66,7 +66,7 @@ pub fn framed(magic: &[u8; 8], header: &[u8], records: &[u8]) -> Vec<u8> {
 /// Applies an entry, and checks the state's invariants.
 pub fn apply(state: &mut State, entry: &Entry) {
     let outcome = state.apply(entry);
-    assert_eq!(outcome.replies.len(), entry.requests.len(), "one reply a request");
+    assert_eq!(outcome.replies.len(), entry.requests.len(), "each request has one reply");
     assert_eq!(state.verify_invariants(), Ok(()));
 }
 
@@ -80,6 +80,6 @@ pub fn survives_a_snapshot(state: &State) {
     let read = records::restore(|| Ok(written.next()));
     match read {
         Ok(read) => assert_eq!(read.read(&Stats), state.read(&Stats), "the same state"),
-        Err(error) => panic!("a snapshot of its own is refused: {error}"),
+        Err(error) => panic!("the state's own snapshot is refused: {error}"),
     }
 }

@@ -207,7 +207,7 @@ impl Restoring {
         set.check(self.state.level).map_err(|refusal| format!("permits: {refusal}"))?;
         let Command::SetPermits { name, .. } = set else { return Ok(()) };
         if permits == 0 || self.state.queues.set_permits_of(&name).is_some() {
-            return Err(format!("permits of {} are none, or there twice", readable(&name)));
+            return Err(format!("permits of {} are zero, or there twice", readable(&name)));
         }
         self.state.queues.set_permits(&name, Some(permits));
         self.owners.insert(name, usize::try_from(owners).unwrap_or(usize::MAX));

@@ -100,7 +100,7 @@ impl Retries {
     /// If the sequence number is outside the window, or repeated.
     pub fn restore(&mut self, sequence: u64, first: FirstReply, bytes_max: usize) -> Result<(), String> {
         if sequence == 0 || sequence < self.oldest() || sequence > self.highest {
-            return Err(format!("sequence {sequence} is outside of what a highest one of {} remembers", self.highest));
+            return Err(format!("sequence {sequence} is outside the retry window that ends at {}", self.highest));
         }
         if self.replies.contains_key(&sequence) {
             return Err(format!("sequence {sequence} is remembered twice"));

@@ -127,7 +127,7 @@ impl Sessions {
         let Some(session) = self.by_id.remove(&id) else {
             return;
         };
-        debug_assert!(session.keys.is_empty(), "keys go before their session");
+        debug_assert!(session.keys.is_empty(), "a session's keys are deleted before the session");
         self.memory = self.memory.saturating_sub(session.memory());
         self.attached -= usize::from(session.kind == SessionKind::Attached);
         self.deadlines.remove(&(session.deadline_ms, id));

@@ -195,7 +195,7 @@ async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), 
         let frame = match next {
             Some(Ok(frame)) => frame,
             Some(Err(status)) => {
-                tracing::debug!(%status, "an answer breaks off");
+                tracing::debug!(%status, "a response body failed midway");
                 stream.send_reset(Reason::INTERNAL_ERROR);
                 return Ok(());
             }

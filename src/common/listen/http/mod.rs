@@ -62,7 +62,7 @@ pub async fn serve<C, F, L>(
                 Some(Ok(connection)) => {
                     connections.spawn(run(connection, answers.clone(), closing.clone()));
                 }
-                Some(Err(error)) => tracing::debug!(%error, "a connection didn't come about"),
+                Some(Err(error)) => tracing::debug!(%error, "a connection couldn't be established"),
                 None => break,
             }
         }

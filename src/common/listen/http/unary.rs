@@ -112,7 +112,7 @@ impl Incomplete {
                 message.truncate(length);
                 Ok(message)
             }
-            _ => Err(Status::internal("the request has no whole message")),
+            _ => Err(Status::internal("the request has no complete message")),
         }
     }
 }

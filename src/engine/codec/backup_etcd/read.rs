@@ -76,8 +76,8 @@ impl Keys {
     fn read(database: &mut Database<impl Read + Seek>) -> io::Result<Self> {
         let mut keys = Self::default();
         database.for_each(bucket::KEY, |place, value| {
-            let (revision, is_deletion) = schema::revision(place).ok_or_else(|| damaged("a revision isn't one"))?;
-            let version = KeyValue::decode(value).map_err(|error| damaged(&format!("a key isn't one: {error}")))?;
+            let (revision, is_deletion) = schema::revision(place).ok_or_else(|| damaged("a revision is malformed"))?;
+            let version = KeyValue::decode(value).map_err(|error| damaged(&format!("a key is malformed: {error}")))?;
             keys.revision = keys.revision.max(revision);
             // A record without a key only marks that the revision was reached.
             if is_deletion {
@@ -282,7 +282,7 @@ impl Access {
 }
 
 fn decoded<M: Message + Default>(what: &str, bytes: &[u8]) -> io::Result<M> {
-    M::decode(bytes).map_err(|error| damaged(&format!("a {what} isn't one: {error}")))
+    M::decode(bytes).map_err(|error| damaged(&format!("a {what} is malformed: {error}")))
 }
 
 fn damaged(what: &str) -> io::Error {

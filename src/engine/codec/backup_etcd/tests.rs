@@ -75,7 +75,7 @@ fn keys(state: &State) -> Vec<KeyVersion> {
 fn our_own_snapshot_restores_the_whole_state() {
     let state = state();
     let file = snapshot(&state);
-    assert_eq!(file.len() % 512, 32, "etcd's tools want that");
+    assert_eq!(file.len() % 512, 32, "etcd's tools require it");
     let restored = read(Cursor::new(&file)).unwrap();
     assert_eq!((restored.header.cluster, restored.without_password.len()), (7, 0));
     assert_eq!(keys(&restored.state), keys(&state));

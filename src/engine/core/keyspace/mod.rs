@@ -198,7 +198,7 @@ impl Keyspace {
     fn record(&mut self, draft: &mut Draft, version: PackedVersion, before: Option<PackedVersion>) {
         debug_assert!(
             before.as_ref().is_none_or(|before| before.mod_revision() < draft.revision),
-            "one event a key and revision"
+            "a revision has one event per key"
         );
         self.count_live(&version, before.as_ref());
         self.bytes = self.bytes.saturating_add(version.size() as u64);

@@ -80,7 +80,7 @@ impl Spills {
     pub fn read(&self, version: &PastVersion, location: SpillLocation) -> Result<PackedVersion, Unreadable> {
         let needed = self.needed.binary_search_by_key(&location.spill, |needed| needed.number).ok();
         let Some(needed) = needed.and_then(|index| self.needed.get(index)) else {
-            let error = io::Error::new(io::ErrorKind::NotFound, "its place is gone");
+            let error = io::Error::new(io::ErrorKind::NotFound, "its spill has been dropped");
             return Err(Unreadable { until: version.mod_revision() + 1, error });
         };
         let mut bytes = vec![0; CHECKSUM_BYTES + location.bytes as usize];

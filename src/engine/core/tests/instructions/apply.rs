@@ -80,7 +80,7 @@ fn main() {
     let mut arguments = std::env::args().skip(1);
     let (Some(work), Some(Ok(neighbours))) = (arguments.next(), arguments.next().map(|number| number.parse::<u64>()))
     else {
-        panic!("say what: put, get, lock or txn, and among how many neighbours");
+        panic!("give a workload (put, get, lock or txn) and the number of other keys");
     };
     let mut state = State::default();
     let spread = |turn: u64| turn * 7919 % neighbours;
@@ -120,6 +120,6 @@ fn main() {
             };
             counted_entries(&mut state, &entries(&turns));
         }
-        _ => panic!("{work} is no work; put, get, lock and txn are"),
+        _ => panic!("{work} is not a workload; use put, get, lock or txn"),
     }
 }

@@ -146,7 +146,7 @@ impl Model {
             let expected: Vec<_> = before.chain(granted).filter(|token| !ended.contains(&(name, *token))).collect();
             assert_eq!(owners.get(name).cloned().unwrap_or_default(), expected);
             let changed = owners.get(name) != self.owners.get(name);
-            assert!(!changed || outcome.queues.contains(name), "a change of owners is told");
+            assert!(!changed || outcome.queues.contains(name), "a change of owners is reported");
         }
         assert!(outcome.queues.is_sorted_by(|one, next| one < next));
     }

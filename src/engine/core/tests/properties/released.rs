@@ -251,7 +251,7 @@ fn logs_of_level_3_give_what_they_gave() {
 
 fn assert_same(expected: &str, actual: &str) {
     for (expected, actual) in expected.lines().zip(actual.lines()) {
-        assert_eq!(actual, expected, "a log gives something else than it gave");
+        assert_eq!(actual, expected, "a log's outcome differs from the released version's");
     }
     assert_eq!(actual.lines().count(), expected.lines().count());
 }

@@ -44,7 +44,7 @@ fn holds(map: &Map, compare: &Compare) -> bool {
         Target::ModRevision(revision) => relates(compare.relation, version.mod_revision, *revision),
         Target::Version(count) => relates(compare.relation, version.version, *count),
         Target::Session(id) => relates(compare.relation, version.session.map_or(0, |id| id.0), *id),
-        Target::Holds(_) | Target::End(_) | Target::Clock(_) => unreachable!("none is drawn"),
+        Target::Holds(_) | Target::End(_) | Target::Clock(_) => unreachable!("the generator never produces this"),
     })
 }
 
@@ -52,7 +52,7 @@ fn holds(map: &Map, compare: &Compare) -> bool {
 /// descending range.
 fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
     let OpReply::Range(answer) = reply else { panic!("{reply:?}") };
-    let Select::Span(span) = &range.select else { panic!("none is drawn") };
+    let Select::Span(span) = &range.select else { panic!("the generator never produces this") };
     let selected: Vec<_> = map.values().filter(|version| contains(span, &version.key)).collect();
     assert_eq!(answer.count, selected.len() as u64);
     let within = |(min, max): (u64, u64), revision| min <= revision && revision <= max;

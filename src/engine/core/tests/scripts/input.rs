@@ -85,7 +85,7 @@ fn requests(first: &Request, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
 
 /// Parses `<principal>/<revision of the rules>`.
 fn caller(text: &str) -> Parsed<Caller> {
-    let (principal, rules) = text.rsplit_once('/').ok_or("who asks is <principal>/<revision of the rules>")?;
+    let (principal, rules) = text.rsplit_once('/').ok_or("a caller is <principal>/<revision of the rules>")?;
     Ok(Caller { principal: principal.to_owned(), rules: rules.parse()? })
 }
 

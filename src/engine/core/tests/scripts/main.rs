@@ -134,7 +134,7 @@ fn run(path: &Path) -> Result<(), String> {
         return std::fs::write(path, actual).map_err(|error| error.to_string());
     }
     let mut lines = expected.lines().zip(actual.lines()).enumerate();
-    let mut wrong = String::from("what comes out differs");
+    let mut wrong = String::from("the output differs");
     if let Some((at, (expected, actual))) = lines.find(|(_, (expected, actual))| expected != actual) {
         write!(wrong, " from line {}\n  expected: {expected}\n  actual:   {actual}", at + 1).unwrap();
     }
