@@ -1,33 +1,32 @@
-//! In place of the crate `base2histogram`, in which openraft counts sizes of batches and steps of
-//! entries.
+//! A stub that replaces the crate `base2histogram`, which openraft uses for statistics.
 //!
-//! Only openraft's feature `runtime-stats`, which is off here, has a way to read what it counts;
-//! but it counts all the same, and at its first histogram that crate makes tables for all sixteen
-//! of its scales, of which one is used: 24 MiB of each server's memory. So here nothing is counted,
-//! and every figure is 0. Of the interface there is what openraft is built with.
+//! openraft records batch sizes and timings even when its feature `runtime-stats` is off, as it is
+//! here, and nothing can read them. The real crate builds tables for all sixteen of its scales when
+//! the first histogram is created, which costs each server 24 MiB. This stub records nothing and
+//! reports 0 for every figure. It has only the API that openraft needs to compile.
 //!
-//! It goes when that crate makes a table for a scale that is used.
+//! Remove it once the real crate builds only the tables that are used.
 
 use std::{fmt, marker::PhantomData};
 
-/// A histogram that forgets what it is told.
+/// A histogram that discards all values.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()>(PhantomData<T>);
 
 impl<T> Histogram<T> {
-    /// An empty one, which it stays.
+    /// Creates a histogram, which always stays empty.
     #[must_use]
     pub fn new() -> Self {
         Self(PhantomData)
     }
 
-    /// Forgets the value.
+    /// Discards the value.
     pub fn record(&mut self, _value: u64) {}
 
-    /// Forgets the value, of which there are so many.
+    /// Discards the value and its count.
     pub fn record_n(&mut self, _value: u64, _count: u64) {}
 
-    /// Those of no values.
+    /// Returns statistics that are all zero.
     #[must_use]
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats::default()
@@ -40,26 +39,26 @@ impl<T> Default for Histogram<T> {
     }
 }
 
-/// Values at some shares of all values.
+/// Percentiles of a histogram's values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many values there are.
+    /// The number of recorded values.
     pub samples: u64,
-    /// At 0.1 %.
+    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// At 1 %.
+    /// The 1st percentile.
     pub p1: u64,
-    /// At 5 %.
+    /// The 5th percentile.
     pub p5: u64,
-    /// At 10 %.
+    /// The 10th percentile.
     pub p10: u64,
-    /// At half of them.
+    /// The median.
     pub p50: u64,
-    /// At 90 %.
+    /// The 90th percentile.
     pub p90: u64,
-    /// At 99 %.
+    /// The 99th percentile.
     pub p99: u64,
-    /// At 99.9 %.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
@@ -69,18 +68,18 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A picture of histograms.
+/// A text chart of histograms.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct AsciiChart;
 
 impl AsciiChart {
-    /// An empty one, which it stays.
+    /// Creates a chart, which always stays empty.
     #[must_use]
     pub fn new() -> Self {
         Self
     }
 
-    /// Adds nothing.
+    /// Ignores the histogram, and returns the chart unchanged.
     #[must_use]
     #[allow(clippy::needless_pass_by_value, reason = "as it is called")]
     pub fn add<T>(self, _name: &str, _histogram: Histogram<T>) -> Self {

@@ -21,13 +21,13 @@ pub mod kind {
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// The bytes of a meta that its checksum covers.
+/// The number of bytes of a meta page that its checksum covers.
 const SUMMED_BYTES: usize = 56;
 
-/// A database's root and size.
+/// The contents of a meta page: where the database's root is, and how large the database is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// The size of a page.
+    /// The page size in bytes.
     pub page_bytes: u32,
     /// The root page of the tree of buckets.
     pub root: u64,
@@ -35,7 +35,8 @@ pub struct Meta {
     pub free_pages: u64,
     /// The number of pages. The file may be longer.
     pub pages: u64,
-    /// The id of the transaction that wrote it. Each change of the database takes the next id.
+    /// The id of the transaction that wrote this meta page. Each write transaction takes the next
+    /// id.
     pub transaction: u64,
 }
 
@@ -59,7 +60,7 @@ impl Meta {
         })
     }
 
-    /// The size of the database.
+    /// Returns the database's size in bytes.
     pub fn bytes(&self) -> u64 {
         self.pages.saturating_mul(self.page_bytes.into())
     }
@@ -74,7 +75,7 @@ impl Meta {
     }
 }
 
-/// FNV-1a, of 64 bits.
+/// Computes the 64-bit FNV-1a hash, which bbolt uses as checksum.
 fn checksum(bytes: &[u8]) -> u64 {
     const BEGINS: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0100_0000_01b3;

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 
 use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind, number16, number32, number64};
 
-/// Sizes of pages that bbolt makes: 1 KiB to 16 MiB.
+/// The page sizes that bbolt supports, as powers of two: 1 KiB to 16 MiB.
 const PAGE_BITS: std::ops::RangeInclusive<u32> = 10..=24;
 /// The largest page, including its overflow. It fits the largest request that etcd can be
 /// configured to accept.
@@ -13,7 +13,7 @@ const RUN_BYTES_MAX: u64 = 256 << 20;
 /// The greatest height of a tree. Even with two keys on each page, no file needs more.
 const HEIGHT_MAX: usize = 48;
 
-/// A database.
+/// A bbolt database that is open for reading.
 pub struct Database<R> {
     input: R,
     meta: Meta,
@@ -36,7 +36,8 @@ enum What<'a> {
 struct Walk<'a> {
     each: &'a mut dyn FnMut(&Element<'_>) -> io::Result<()>,
     last: Vec<u8>,
-    /// The number of pages that may still be read. A tree that needs more has a cycle.
+    /// The number of pages that the walk may still read. It starts at the database's page count, so
+    /// only a tree with a cycle exhausts it.
     left: u64,
 }
 
@@ -55,8 +56,8 @@ impl<R: Read + Seek> Database<R> {
             Ok(Meta::read(&page).filter(has_size))
         };
         let first = meta_at(0)?;
-        // The first meta gives the page size, and so the second one's position. If it is damaged,
-        // try each possible size.
+        // The first meta page gives the page size, which is also the offset of the second meta
+        // page. If the first is damaged, try each possible page size.
         let places =
             PAGE_BITS.map(|bits| 1 << bits).filter(|place| first.is_none_or(|first| first.page_bytes == *place));
         let mut newest = first;
@@ -73,7 +74,7 @@ impl<R: Read + Seek> Database<R> {
         Ok(Self { input, meta })
     }
 
-    /// The database's valid meta.
+    /// Returns the meta page in effect: the newest undamaged one.
     pub fn meta(&self) -> Meta {
         self.meta
     }
@@ -82,7 +83,7 @@ impl<R: Read + Seek> Database<R> {
     /// bucket counts as empty. Nested buckets are skipped.
     ///
     /// # Errors
-    /// As [`Database::open`], and what `each` returns.
+    /// The same errors as [`Database::open`], or the first error that `each` returns.
     pub fn for_each(&mut self, bucket: &str, mut each: impl FnMut(&[u8], &[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut found = None;
         self.walk(self.meta.root, &mut |element| {
@@ -118,7 +119,7 @@ impl<R: Read + Seek> Database<R> {
     fn walk_below(&mut self, number: u64, height: usize, walk: &mut Walk<'_>) -> io::Result<()> {
         let wrong = |what: &str| damaged(&format!("page {number}: {what}"));
         let page = self.page(number)?;
-        // Each page appears at most once in the tree.
+        // A valid tree contains each page at most once, so visiting too many pages reveals a cycle.
         let pages = page.len() as u64 / u64::from(self.meta.page_bytes);
         let left = walk.left.checked_sub(pages).filter(|_| height < HEIGHT_MAX);
         walk.left = left.ok_or_else(|| wrong("its references form a cycle"))?;

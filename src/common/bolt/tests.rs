@@ -51,7 +51,8 @@ proptest! {
         prop_assert_eq!(read(&written(&buckets)).unwrap(), buckets);
     }
 
-    /// A snapshot's checksum catches accidental damage, so only a crafted file gets this far.
+    /// Real snapshots have a checksum that catches accidental damage, so in practice only a crafted
+    /// file reaches the reader in this state.
     #[test]
     fn reading_a_damaged_database_never_panics(
         buckets in prop::array::uniform3(entries()),
@@ -78,7 +79,7 @@ fn a_truncated_database_is_reported() {
 }
 
 #[test]
-fn the_newer_of_two_metas_counts_and_either_is_enough() {
+fn the_newer_meta_page_wins_and_one_intact_page_is_enough() {
     let entries = Entries::from([(b"k".to_vec(), b"v".to_vec())]);
     let file = written(&[entries.clone(), entries.clone(), entries]);
     let transaction = |file: &[u8]| Database::open(Cursor::new(file.to_vec())).map(|found| found.meta().transaction);

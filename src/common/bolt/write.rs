@@ -6,12 +6,12 @@
 
 use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind};
 
-/// The size of a page.
+/// The page size in bytes.
 pub const PAGE_BYTES: usize = 4096;
 
 const FREE_PAGES: u64 = 2;
 const ROOT: u64 = 3;
-/// The first page of the first bucket.
+/// The page number at which the first bucket starts.
 const FIRST: u64 = 4;
 
 /// The keys and values of a bucket, in the order of the keys. Keys must be unique and not empty.
@@ -20,9 +20,9 @@ pub trait Entries {
     fn count(&self) -> usize;
     /// The lengths of a key and of its value.
     fn lengths(&self, index: usize) -> (usize, usize);
-    /// Appends a key.
+    /// Appends the key at `index` to `out`.
     fn key(&self, index: usize, out: &mut Vec<u8>);
-    /// Appends a value.
+    /// Appends the value at `index` to `out`.
     fn value(&self, index: usize, out: &mut Vec<u8>);
 }
 
@@ -44,7 +44,7 @@ impl Entries for Vec<(Vec<u8>, Vec<u8>)> {
     }
 }
 
-/// The plan of a database.
+/// The page layout of a database, computed before any of it is written.
 pub struct Layout {
     buckets: Vec<Bucket>,
     pages: u64,
@@ -57,12 +57,12 @@ struct Bucket {
     levels: Vec<Level>,
 }
 
-/// The pages of one level of a tree, followed by the end of the last one.
+/// The pages of one level of a tree, plus a final item that marks where the last page ends.
 type Level = Vec<Place>;
 
 #[derive(Clone, Copy)]
 struct Place {
-    /// The first element: an entry of the bucket, or a page of the level below.
+    /// The index of the page's first element: an entry of the bucket, or a page of the level below.
     element: usize,
     page: u64,
 }
@@ -101,7 +101,7 @@ impl Layout {
         filled(page, 1)
     }
 
-    /// The tree of buckets: one leaf, whose values point to the buckets' roots.
+    /// Builds the root page: a single leaf whose values point to the buckets' root pages.
     fn root(&self) -> Vec<u8> {
         let places = self.buckets.iter().map(|bucket| {
             let mut value = bucket.root().to_le_bytes().to_vec();

@@ -22,7 +22,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_build::configure()
         .bytes(["."])
         .file_descriptor_set_path(&path)
-        // The descriptors are given, not compiled: there is no file to be watched but those above.
+        // The descriptors are already compiled, so cargo needn't watch any file but those listed
+        // above.
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;

@@ -2,7 +2,7 @@
 
 #![allow(missing_docs, clippy::all, reason = "generated")]
 
-/// The descriptors of all of them.
+/// The encoded file descriptors of all these packages.
 #[cfg(not(madsim))]
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 

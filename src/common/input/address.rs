@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 /// others can't connect to.
 ///
 /// # Errors
-/// The problem, worded to follow the address in a sentence.
+/// A description of the problem, such as "has no port". The caller puts the address before it.
 pub fn check(address: &str) -> Result<(), String> {
     const FORM: &str = "it must be host:port, such as node1.example.org:7601, 10.0.0.1:7601 or [fd00::1]:7601";
     let Some((host, port)) = address.rsplit_once(':') else {

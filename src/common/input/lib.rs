@@ -1,4 +1,5 @@
-//! Input as people save and type it, for the server and the command line alike.
+//! Tolerant parsing of files and values that people have saved or typed. The server and the CLI
+//! share it.
 //!
 //! [`read`] reads a file, a pipe, a device or `-`. [`text()`] decodes its bytes as any editor may
 //! have saved them, and [`pem`] does so for certificates and keys. [`typed`] handles quotes, blanks

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 /// The byte-order mark.
 const MARK: char = '\u{feff}';
 
-/// Why bytes can't be read as text. Each message follows the file's name in a sentence.
+/// Why bytes can't be read as text. Each message is meant to be printed after the file's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
     /// Invalid UTF-8, probably text in a legacy code page.
@@ -32,8 +32,8 @@ pub enum NotText {
     Binary,
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte-order mark. It removes such marks, and turns the line ends
-/// of old Macs into `\n`.
+/// Decodes UTF-8, or UTF-16 with a byte-order mark. It removes such marks, and turns classic Mac
+/// line ends (`\r`) into `\n`.
 ///
 /// # Errors
 /// See [`NotText`]. Empty input is no error here, because only the caller knows what is missing.
@@ -52,8 +52,8 @@ pub fn text(bytes: &[u8]) -> Result<String, NotText> {
     Ok(if text.contains('\n') { text.to_owned() } else { text.replace('\r', "\n") })
 }
 
-/// The PEM in a file, ready for a strict reader. Text around the sections stays unchanged, in any
-/// code page.
+/// Cleans up a PEM file so that a strict parser accepts it. Text outside the PEM sections may be in
+/// any code page.
 ///
 /// # Errors
 /// See [`NotText`]. Text in a code page is no error here.
@@ -62,15 +62,16 @@ pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
     if !unmarked.is_empty() && unmarked.iter().filter(|byte| **byte == 0).count() * 3 > unmarked.len() {
         return Err(zeros(&unmarked));
     }
-    // Expand escaped line ends, as in a file that was put into a variable. PEM has no backslashes.
+    // Expand escaped line ends (`\n`), which appear when a file is pasted into an environment
+    // variable. This is safe, because valid PEM has no backslashes.
     let text = String::from_utf8_lossy(&unmarked).replace("\\r", "").replace("\\n", "\n");
     let around = |letter: char| letter.is_whitespace() || letter == MARK || letter == '"' || letter == '\'';
     let lines = text.split(['\n', '\r']).map(|line| line.trim_matches(around));
     Ok(lines.fold(String::with_capacity(text.len()), |all, line| all + line + "\n").into_bytes())
 }
 
-/// Explains an unparsable line by what copying from a web page or a chat left in it, if anything.
-/// The text is a clause for an error message.
+/// Detects artifacts of copy and paste in an unparsable line, such as Markdown fences or
+/// typographic quotes. Returns a hint for the error message.
 pub fn pasted(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
         return Some("it is the fence around code in Markdown: leave such lines out");

@@ -9,8 +9,8 @@ use std::{ffi::OsStr, path::PathBuf};
 /// The pairs of quotes that may enclose a value.
 const QUOTES: &[(char, char)] = &[('"', '"'), ('\'', '\''), ('“', '”'), ('„', '“'), ('‘', '’')];
 
-/// Why a value is ambiguous. Each message follows the value in a sentence, and says what to write
-/// instead.
+/// Why a value is ambiguous. Each message is meant to be printed after the value, and says what to
+/// write instead.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unclear {
     /// An unmatched quote.
@@ -55,7 +55,7 @@ pub fn value(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<S
 /// Like [`value`], for a path: also expands `~` to the home directory.
 ///
 /// # Errors
-/// As [`value`].
+/// The same as for [`value`].
 pub fn path(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, Unclear> {
     let path = value(typed, &variable)?;
     if path.starts_with("file:") {
@@ -73,7 +73,7 @@ pub fn path(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<St
 /// and expanded one.
 ///
 /// # Errors
-/// As [`value`].
+/// The same as for [`value`].
 pub fn file(typed: &OsStr) -> Result<PathBuf, Unclear> {
     let literal = PathBuf::from(typed);
     let Some(text) = typed.to_str() else { return Ok(literal) };

@@ -9,7 +9,7 @@ use std::{ops::RangeInclusive, time::Duration};
 /// The longest duration. Much more would overflow an `Instant`.
 const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// The most digits of a session id in hex.
+/// Maximum number of hex digits in a session id.
 const HEX_DIGITS_MAX: usize = 16;
 
 /// Removes surrounding blanks, and the quotes that an environment file leaves.

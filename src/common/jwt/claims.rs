@@ -1,4 +1,4 @@
-//! Checks the claims of a token, and names the one that is wrong.
+//! Validates a token's claims. An error names the claim that is wrong.
 
 use std::{borrow::Cow, time::UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! Reads public keys from PEM or JWKS, with the limits that a JWK sets on its own use.
+//! Reads public keys from PEM or JWKS, and honours a JWK's restrictions on its algorithm and use.
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, jwk::Jwk};
 use serde::Deserialize;
@@ -25,7 +25,7 @@ impl Key {
         }
         let algorithm = match field("alg") {
             None => None,
-            // RFC 9864 gives EdDSA on this curve a second name.
+            // RFC 9864 defines `Ed25519` as another name for EdDSA on that curve.
             Some(name) if name == "Ed25519" => Some(Algorithm::EdDSA),
             Some(name) => Some(name.as_str()?.parse().ok()?),
         };
@@ -36,7 +36,7 @@ impl Key {
 }
 
 /// Parses a JWKS document or a PEM file. An empty document is valid: it revokes all keys. The error
-/// is the rest of a sentence about the source.
+/// text is meant to be printed after the source's name.
 pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
     #[derive(Deserialize)]
     struct Document {
@@ -47,8 +47,8 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
     if text.starts_with('{') {
         let unusable = |error: serde_json::Error| format!("is no JWKS document, {{\"keys\": […]}}: {error}");
         let Document { keys } = serde_json::from_str(text).map_err(unusable)?;
-        // Refuse the whole document if a key is damaged. Skipping the key would revoke its valid
-        // version.
+        // Refuse the whole document if a key is damaged. Skipping that key would in effect revoke
+        // it, while refusing keeps the previous keys in use.
         keys.iter().try_for_each(|fields| Jwk::deserialize(fields).map(drop)).map_err(unusable)?;
         return Ok(keys.iter().filter_map(Key::from_jwk).collect());
     }
@@ -64,7 +64,7 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
 mod tests {
     use super::*;
 
-    /// The algorithms that an RSA key with these further fields verifies.
+    /// Returns the algorithms that an RSA key accepts if its JWK has these additional fields.
     fn verifies(fields: &str) -> Vec<Algorithm> {
         let keys = parse(format!(r#"{{"keys":[{{"kty":"RSA","n":"AQAB","e":"AQAB"{fields}}}]}}"#).as_bytes()).unwrap();
         let tried = [Algorithm::RS256, Algorithm::PS256, Algorithm::ES256];

@@ -31,7 +31,7 @@ use crate::{
     signatures::PROVIDER,
 };
 
-/// The refusal of a token whose signature fits none of the keys.
+/// The error for a token whose signature matches none of the keys.
 pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
 const NO_OBJECT: &str = "the token's claims are no JSON object";
 
@@ -57,9 +57,9 @@ pub enum JwtError {
     /// The key file is unusable.
     #[error("{} {why}", .file.display())]
     Keys {
-        /// Its name.
+        /// The file's path.
         file: PathBuf,
-        /// The fault, as the rest of a sentence.
+        /// The problem, worded to be printed after the path.
         why: String,
     },
     /// This algorithm isn't supported.
@@ -84,7 +84,7 @@ pub struct Issuer {
 struct Keys {
     contents: Vec<u8>,
     keys: Arc<[Key]>,
-    /// Why the present file can't be used, if it can't.
+    /// Why the current key file is unusable; `None` if it is fine.
     trouble: Option<String>,
 }
 
@@ -92,11 +92,11 @@ struct Keys {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Verified {
-    /// Its `sub`.
+    /// The `sub` claim.
     pub subject: String,
-    /// Its `exp`, in seconds since 1970.
+    /// The `exp` claim, in seconds since 1970.
     pub expiry: u64,
-    /// All its claims, as a JSON object.
+    /// All claims, as a JSON object.
     pub claims: Value,
 }
 
@@ -130,7 +130,8 @@ impl Issuer {
     pub fn without_keys(name: &str, audience: &str) -> Self {
         static INSTALLED: Once = Once::new();
         INSTALLED.call_once(|| {
-            // A provider that is installed already works as well.
+            // Ignore the error: it means that another crypto provider is installed, which works
+            // too.
             let _ = PROVIDER.install_default();
         });
         Self {
@@ -147,7 +148,7 @@ impl Issuer {
     /// Replaces the keys with those of a JWKS document or PEM text.
     ///
     /// # Errors
-    /// The fault, as the rest of a sentence about the source. The previous keys stay in use.
+    /// The problem, worded to be printed after the source's name. The previous keys stay in use.
     pub fn set_keys(&self, contents: &[u8]) -> Result<(), String> {
         let new = keys::parse(contents)?;
         let mut keys = self.keys.lock();
@@ -163,7 +164,8 @@ impl Issuer {
         !self.keys.lock().keys.is_empty()
     }
 
-    /// Returns why the key file is unusable now, while the previous keys stay in use.
+    /// Returns why the key file is currently unusable, if it is. The previous keys stay in use
+    /// meanwhile.
     pub fn trouble(&self) -> Option<String> {
         self.generation();
         self.keys.lock().trouble.clone()
@@ -180,7 +182,8 @@ impl Issuer {
     /// Like [`Issuer::verify`], but returns all claims.
     ///
     /// # Errors
-    /// As [`Issuer::verify`]. It is [`UNKNOWN_KEY`] if newer keys could help.
+    /// The same as for [`Issuer::verify`]. The error is [`UNKNOWN_KEY`] if fetching newer keys
+    /// could help.
     pub fn verify_claims(&self, token: &str) -> Result<Verified, Cow<'static, str>> {
         self.generation();
         let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is not accepted here")?;

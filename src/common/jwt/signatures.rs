@@ -8,7 +8,7 @@ use jsonwebtoken::{
 };
 use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 
-/// Verifies only, and refuses to sign.
+/// The crypto provider for `jsonwebtoken`. It only verifies signatures, and refuses to sign.
 pub(crate) static PROVIDER: CryptoProvider = CryptoProvider {
     signer_factory: |_: &Algorithm, _: &EncodingKey| -> Result<Box<dyn JwtSigner>, _> {
         Err(ErrorKind::InvalidAlgorithm.into())

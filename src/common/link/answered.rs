@@ -30,14 +30,16 @@ use crate::{
 pub struct Rules<Come> {
     /// The largest message, in bytes.
     pub bytes_max: usize,
-    /// Recognises a ping. It is answered with an empty message, unless another message is ready.
+    /// Returns whether a message is a ping. The link answers a ping with an empty message, unless
+    /// it has another message to send.
     pub is_question: fn(&Come) -> bool,
     /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
 }
 
-/// Passes the incoming messages to `respond`, and sends the stream that it returns until that ends,
-/// all in one task. If the peer closes its side, it counts as gone, and waits for no more answers.
+/// Serves the accepting end of a link in the current task. Passes the stream of incoming messages
+/// to `respond`, and sends the messages of the stream that it returns, until that stream ends. A
+/// peer that closes its sending side counts as disconnected.
 ///
 /// # Errors
 /// If the connection breaks. Cancel safe: cancelling closes the connection.
@@ -57,7 +59,7 @@ where
     let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), BUFFER_BYTES);
     let silence = rules.silence_max.map(SilenceDetector::new);
     let said = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
-    // The code that builds the outgoing messages limits their size.
+    // No size limit here: the code that builds the outgoing messages already limits their size.
     let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Come>::new(usize::MAX), BUFFER_BYTES);
     writing.set_backpressure_boundary(WRITE_BATCH_BYTES);
     Answered { said, asked }.map(Ok).forward(writing).await

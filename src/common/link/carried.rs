@@ -15,13 +15,13 @@ use crate::{
     frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
 };
 
-/// Sends messages and yields the incoming ones, in the task that polls it. It ends at the first
-/// error.
+/// The dialling end of a link: a stream of incoming messages that also sends the outgoing ones
+/// whenever it is polled. It ends at the first error.
 pub struct Carried<W, S, Sent, Come> {
     wire: Framed<W, Frames<Sent, Come>>,
     /// The outgoing messages; `None` after the last one.
     messages: Option<S>,
-    /// Our side of the connection is shut down.
+    /// Whether our sending side of the connection has been shut down.
     closed: bool,
 }
 

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use crate::{Kind, TcpStream, Wire, preface, watch_over};
 
-/// How to connect to a port that may support links.
+/// The address and settings for connecting to a port that may support links.
 #[derive(Clone, Debug)]
 pub struct Port {
     /// `host:port`.
@@ -83,8 +83,8 @@ async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
                 Ok(Some(Box::new(stream)))
             }
             Err(ConnectFailure::Unreachable(error)) => Err(error),
-            // Either the port has no links, or a certificate is wrong, which the gRPC attempt will
-            // report.
+            // The handshake failed because the port doesn't support links, or because a certificate
+            // is wrong. The caller falls back to gRPC, which reports a certificate problem.
             Err(_) => Ok(None),
         };
     }

@@ -1,4 +1,4 @@
-//! Framing: each protobuf message follows its length, in four big-endian bytes.
+//! Framing: each protobuf message is prefixed with its length, as four big-endian bytes.
 
 use std::marker::PhantomData;
 
@@ -7,7 +7,7 @@ use prost::Message;
 use tokio_util::codec::{Decoder, Encoder};
 use tonic::Status;
 
-/// Messages that are ready together leave in one write, up to about this size.
+/// Messages that are ready at the same time are batched into one write, up to about this size.
 pub(crate) const WRITE_BATCH_BYTES: usize = 8 << 10;
 /// The initial size of a link's read and write buffers. It is small because a server cycles through
 /// thousands of links, whose buffers should stay in the CPU's cache.
@@ -16,7 +16,7 @@ pub(crate) const BUFFER_BYTES: usize = 1 << 10;
 /// The codec for outgoing (`Sent`) and incoming (`Come`) messages.
 pub struct Frames<Sent, Come> {
     bytes_max: usize,
-    /// Planted bug: read the last message again.
+    /// For the planted bug that reads a message twice: whether the last message will be read again.
     #[cfg(madsim)]
     again: bool,
     messages: PhantomData<fn(Sent) -> Come>,

@@ -4,9 +4,10 @@
 //! control. On a link, the task that has the message uses the socket itself. The messages are the
 //! same as in gRPC, and a peer without links gets them over gRPC.
 //!
-//! A link begins with a [preface] that names its kind, first from the dialler and then from the
-//! other side. Links share gRPC's port, since HTTP/2 begins with another byte. A port without links
-//! answers something else, or aborts the TLS handshake. After the preface come [frames](Frames).
+//! To open a link, the dialler sends a [preface] that names the link's kind, and the other side
+//! answers with one. Links share gRPC's port, since HTTP/2 begins with another byte. A port without
+//! links answers something else, or aborts the TLS handshake. After the preface come
+//! [frames](Frames).
 
 mod answered;
 mod carried;

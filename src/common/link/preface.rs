@@ -15,7 +15,7 @@ const BEGINNING: u8 = b'R';
 
 const ALL: [Kind; 4] = [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches];
 
-/// The preface of older clients, which don't send the `members` call.
+/// The preface that older clients send for a link of calls. They never send the `members` call.
 const FORMER_CALLS: [u8; BYTES] = *b"RFLINK\x01C";
 
 impl Kind {
@@ -24,8 +24,8 @@ impl Kind {
         match self {
             Self::Log => *b"RFLINK\x01L",
             Self::Asks => *b"RFLINK\x01A",
-            // Version 2 makes older members decline the link. They would close it at an unknown
-            // call.
+            // This preface has version 2, so that older members decline the link. If they accepted
+            // it, they would close it at the first call that they don't know.
             Self::Calls => *b"RFLINK\x02C",
             Self::Watches => *b"RFLINK\x01W",
         }
@@ -57,7 +57,8 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
             read => read,
         };
-        // Compare what has arrived so far, because another protocol's answer may be shorter.
+        // Compare the bytes received so far, without waiting for a whole preface: a peer with
+        // another protocol may send fewer bytes.
         if !answer.iter().zip(&wanted).take(heard).all(|(heard, wanted)| heard == wanted) {
             return Ok(None);
         }

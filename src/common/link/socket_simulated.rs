@@ -7,7 +7,7 @@ pub use ringfence_probes::tcp::TcpStream;
 /// Drops a connection whose peer has vanished for `silence`.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn watch_over(stream: &TcpStream, silence: Duration) -> io::Result<()> {
     stream.set_user_timeout(silence);
     Ok(())
@@ -16,7 +16,7 @@ pub fn watch_over(stream: &TcpStream, silence: Duration) -> io::Result<()> {
 /// Does nothing, because a simulated connection buffers little.
 ///
 /// # Errors
-/// None.
+/// Never fails.
 pub fn bound_unread(_stream: &TcpStream, _bytes: usize) -> io::Result<()> {
     Ok(())
 }

@@ -27,7 +27,7 @@ fn request(number: u64) -> pb::AppendRequest {
 type Requests = Frames<pb::AppendRequest, pb::AppendRequest>;
 
 #[tokio::test]
-async fn frames_come_out_as_they_went_in_however_they_are_cut() {
+async fn frames_survive_any_split_of_the_byte_stream() {
     let mut bytes = BytesMut::new();
     let sent: Vec<_> = (0..5).map(request).chain([pb::AppendRequest::default()]).collect();
     for message in &sent {
@@ -110,7 +110,7 @@ fn port_at(address: &str) -> Port {
 
 #[tokio::test]
 async fn a_dialler_learns_whether_there_are_links() {
-    // A version without links begins HTTP/2, with a SETTINGS frame.
+    // Play an older server without links: it opens HTTP/2 with a SETTINGS frame.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let port = tokio::spawn(async move {
@@ -120,7 +120,7 @@ async fn a_dialler_learns_whether_there_are_links() {
         drop(closed);
     });
     assert!(dial(&port_at(&address), Kind::Log).await.unwrap().is_none());
-    // A port that closes the connection may still support links.
+    // A closed connection doesn't show whether the port supports links, so the dial is an error.
     let closed = dial(&port_at(&address), Kind::Asks).await.err().unwrap();
     assert!(matches!(closed, DialError::Broken { .. }), "{closed}");
     port.await.unwrap();

@@ -71,7 +71,8 @@ where
             Box::pin(received) as BoxMessageStream
         });
         let answer = self.service.call((path, request));
-        // Streaming calls carry no caller, because the transport reports their end.
+        // Only unary calls carry a `Caller`. For streams, the simulated transport itself reports
+        // cancellation.
         let Some(caller) = caller else { return answer };
         let attended = caller.attend(KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT, answer);
         Box::pin(async move {

@@ -33,10 +33,10 @@ use crate::{
     open_files,
 };
 
-/// The pause after `accept` fails. Without it, a lasting error would cause a busy loop.
+/// The pause after `accept` fails. Without it, a persistent error would cause a busy loop.
 const ACCEPT_REST: Duration = Duration::from_millis(50);
 
-/// The connections of a port.
+/// A listening port, which yields its accepted connections.
 pub struct Incoming {
     listener: TcpListener,
     open: Arc<AtomicUsize>,
@@ -51,7 +51,7 @@ pub struct Incoming {
     keeper: JoinSet<()>,
 }
 
-/// Warns only once, because the limit on open files applies to the whole process.
+/// Ensures that the warning about a low limit on open files is logged once, not for each port.
 static FEW_FILES: Once = Once::new();
 
 impl Incoming {
@@ -83,7 +83,8 @@ impl Incoming {
         })
     }
 
-    /// Counts its connections together with another port's, since both use the same open files.
+    /// Makes this port share its connection count with another port, since both draw on the
+    /// process's limit on open files.
     pub fn share_limit(&mut self, other: &Self) {
         self.open = other.open.clone();
     }
@@ -96,8 +97,8 @@ impl Incoming {
         self
     }
 
-    /// Detects [links](Connection::is_link). A connection is then yielded only after its first byte
-    /// or its handshake.
+    /// Makes the port distinguish [links](Connection::is_link) from HTTP. It then yields a
+    /// connection only after the connection's first byte or TLS handshake.
     #[must_use]
     pub fn sorted(self) -> Self {
         Self { sorted: true, ..self }
@@ -228,7 +229,7 @@ impl LastHeard {
     }
 }
 
-/// A connection.
+/// An accepted connection, with or without TLS.
 pub struct Connection {
     wire: Wire,
     is_link: bool,
@@ -248,7 +249,8 @@ impl Connection {
         Self { wire, is_link, silence, ahead: Vec::new(), last_heard: None, has_written: false, _counted: counted }
     }
 
-    /// Whether it is a link. Only a sorted port detects links; all other connections count as HTTP.
+    /// Whether this connection is a link rather than HTTP. Always false unless the port was set up
+    /// with `Incoming::sorted`.
     pub fn is_link(&self) -> bool {
         self.is_link
     }
@@ -275,7 +277,7 @@ impl Connection {
         Ok(self.ahead.starts_with(beginning))
     }
 
-    /// The protocol that its TLS handshake agreed on, if any.
+    /// Returns the protocol that the TLS handshake negotiated (ALPN), if any.
     pub fn alpn(&self) -> Option<&[u8]> {
         match &self.wire {
             Wire::Plain(_) => None,
@@ -283,7 +285,7 @@ impl Connection {
         }
     }
 
-    /// The name in the certificate that it presented, if any.
+    /// Returns the name in the client's certificate, if it presented one.
     pub fn certificate_name(&self) -> Option<CertificateName> {
         let Wire::Tls(stream) = &self.wire else { return None };
         let certificate = stream.get_ref().1.peer_certificates()?.first()?;

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-/// The largest gRPC message. The state's largest request fits, with its encoding. A larger message
-/// is refused by its length, before it is read.
+/// Maximum size of a gRPC message. The largest request that the state machine accepts fits,
+/// including protobuf overhead. A larger message is refused from its length prefix, before it is
+/// read.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// The number of calls that a connection polls, or a pipeline starts, in one turn. It is small
@@ -12,11 +13,12 @@ pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 pub const CALLS_PER_TURN: usize = 64;
 
 /// Maximum number of open connections. A client has two: one for gRPC, which takes about 30 KiB
-/// when idle, and a link, which takes 10. So the maximum needs about 650 MiB. Further connections
-/// are closed at once, to protect the open ones.
+/// when idle, and a link, which takes 10 KiB. So the maximum needs about 650 MiB. Further
+/// connections are closed at once, to protect the open ones.
 pub const CONNECTIONS_MAX: usize = 32_768;
 
-/// The part of the limit on open files that is reserved for the log, snapshots and peers.
+/// The number of file descriptors reserved for the log, snapshots and peers, and so unavailable for
+/// clients.
 pub const FILES_RESERVED: usize = 256;
 
 /// Maximum number of concurrent calls on one connection or link. Further calls wait.
@@ -34,14 +36,14 @@ pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;
 /// need, and keep them for a minute.
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// How long a TLS handshake may take, and the preface of HTTP/2 or of a link.
+/// The timeout for a TLS handshake, and for the preface of HTTP/2 or of a link.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which a silent client is pinged, so that the calls and connections of a dead
 /// machine don't stay open.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The timeout for the answer to that ping.
+/// The timeout for a client's answer to a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum number of streams that a client may reset before the server has accepted them. One more
@@ -50,7 +52,7 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// That must not break the watches and writes on the same connection.
 pub const PENDING_RESETS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 
-/// The largest headers of a call, in bytes. 16 KiB is the usual limit.
+/// Maximum size of a call's headers, in bytes. 16 KiB is the usual limit.
 pub const HEADER_BYTES_MAX: u32 = 16 << 10;
 
 /// How long a request's headers may take over HTTP/1.1.

@@ -1,4 +1,4 @@
-//! The system's limit on open files: each connection is one.
+//! The system's limit on open files, which also limits the number of connections.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -14,14 +14,14 @@ use ringfence_probes::tcp::{TcpListener, TcpStream};
 use ringfence_stopping::Stopping;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The connections of a port.
+/// A simulated listening port.
 pub struct Incoming(TcpListener);
 
 impl Incoming {
     /// Opens a port.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         TcpListener::bind(address).await.map(Self)
     }
@@ -47,7 +47,7 @@ impl Incoming {
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
-/// A connection.
+/// An accepted connection in the simulation.
 pub struct Connection(TcpStream);
 
 impl Connection {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub struct TlsFiles {
     /// This member's certificate, PEM, with the intermediate ones after it.
     pub cert: PathBuf,
-    /// Its key, PEM.
+    /// The certificate's private key, in PEM.
     pub key: PathBuf,
     /// The CAs of the certificates that callers must present, PEM. Without it, callers need no
     /// certificate.

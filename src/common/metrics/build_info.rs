@@ -1,7 +1,7 @@
 //! The commit of the running program.
 //!
-//! The program sets it at its start. Compiled into a library, it would rebuild the whole server
-//! after each commit.
+//! The program sets it at startup. If this library had it compiled in, cargo would rebuild the
+//! whole server after each commit.
 
 use std::sync::OnceLock;
 

@@ -1,4 +1,4 @@
-//! How long the certificates of the ports are valid.
+//! Metrics for the expiry of the ports' TLS certificates.
 
 use std::{
     sync::OnceLock,
@@ -10,9 +10,9 @@ use crate::Text;
 /// A port that may have TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Port {
-    /// For clients.
+    /// The port for clients.
     Client,
-    /// For other members.
+    /// The port for other members.
     Peer,
 }
 
@@ -31,7 +31,7 @@ impl Port {
 pub struct Certificate {
     /// The port.
     pub port: Port,
-    /// The last second of its validity, in seconds since 1970.
+    /// The certificate's expiry time, in seconds since 1970.
     pub ends_s: u64,
 }
 

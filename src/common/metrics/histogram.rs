@@ -7,7 +7,7 @@ use prometheus::{HistogramOpts, core::Metric as _, proto::Metric};
 /// The upper bounds of a histogram's buckets.
 #[derive(Debug)]
 pub struct Bounds {
-    /// In ascending order, in the recorded unit.
+    /// The upper bounds in ascending order, in the unit that values are recorded in.
     pub limits: &'static [u64],
     /// Recorded units per exported unit, such as nanoseconds per second.
     pub per_unit: u64,
@@ -107,7 +107,8 @@ impl Histogram {
     fn counts(&self) -> &prometheus::Histogram {
         self.counts.get_or_init(|| {
             let buckets = self.bounds.limits.iter().map(|limit| self.exported(*limit)).collect();
-            // The family has the exported name and help text.
+            // The name and help text are placeholders: the exported ones come from the metric
+            // family.
             let options = HistogramOpts::new("unnamed", "unnamed").buckets(buckets);
             prometheus::Histogram::with_opts(options).expect("the limits ascend")
         })
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_in_the_bucket_that_ends_with_it_and_in_all_above() {
+    fn buckets_are_cumulative_and_include_their_upper_bound() {
         let histogram = Histogram::new(&Bounds::REQUESTS);
         for value in [1, 2, 3, 1000] {
             histogram.add(value);

@@ -4,8 +4,8 @@
 //! [`write()`] exports them all. Figures that other parts already keep, such as indexes and key
 //! counts, are read at scrape time instead.
 //!
-//! Label values are bounded, since each is a series for ever: [`Table`]s have a fixed number of
-//! rows. Names of locks, keys and principals are never labels.
+//! Label values are bounded, since each value creates a time series that never goes away:
+//! [`Table`]s have a fixed number of rows. Names of locks, keys and principals are never labels.
 
 pub mod build_info;
 mod certificates;
@@ -37,7 +37,7 @@ pub static REDIS_CONNECTIONS: Gauge = Gauge::new();
 pub static ZOOKEEPER_CONNECTIONS: Gauge = Gauge::new();
 /// Watches of ZooKeeper clients.
 pub static ZOOKEEPER_WATCHES: Gauge = Gauge::new();
-/// How long writes wait in the queue, by purpose.
+/// The time that writes wait in the proposal queue, by kind of write.
 pub static WRITE_QUEUE: Table<Histogram> = Table::new();
 /// Requests per entry.
 pub static ENTRY_REQUESTS: Histogram = Histogram::new(&Bounds::REQUESTS);

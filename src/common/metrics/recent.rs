@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_is_found_by_the_end_of_its_batch_as_long_as_that_is_new() {
+    fn an_entry_finds_its_batch_until_that_is_overwritten() {
         let (recent, ms) = (Recent::new(), Duration::from_millis);
         assert_eq!(recent.with(1), None);
         recent.add(3, ms(30));

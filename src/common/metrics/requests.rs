@@ -7,7 +7,7 @@ use crate::{Counter, Gauge, Histogram, Table, Text};
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It was answered.
+    /// The request succeeded.
     Ok,
     /// The request is invalid, or the state or the access rules don't allow it.
     Refused,
@@ -40,7 +40,7 @@ impl Outcome {
             0 => Self::Ok,
             1 => Self::Cancelled,
             4 => Self::Timeout,
-            // Unknown, exhausted, internal, unavailable, data lost.
+            // `UNKNOWN`, `RESOURCE_EXHAUSTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
             2 | 8 | 13 | 14 | 15 => Self::Failed,
             _ => Self::Refused,
         }
@@ -97,7 +97,7 @@ pub const CODES: [&str; 17] = [
 ];
 
 impl Method {
-    /// Calls that have ended, by the number of their code; see [`CODES`].
+    /// Returns the number of finished calls for each gRPC status code, indexed like [`CODES`].
     pub fn ended_by_code(&self) -> [u64; CODES.len()] {
         self.codes.each_ref().map(Counter::get)
     }
@@ -115,15 +115,15 @@ impl Method {
 
 /// Calls of the Rust client, over links.
 pub static LINK: Requests = Requests::new("link");
-/// gRPC.
+/// Requests of the native gRPC API.
 pub static GRPC: Requests = Requests::new("grpc");
-/// etcd's API, over gRPC and in JSON.
+/// Requests of etcd's API, over gRPC or JSON.
 pub static ETCD: Requests = Requests::new("etcd");
-/// The HTTP API and the page.
+/// Requests of the HTTP API and the web page.
 pub static HTTP: Requests = Requests::new("http");
-/// ZooKeeper's protocol.
+/// Requests of ZooKeeper clients.
 pub static ZOOKEEPER: Requests = Requests::new("zookeeper");
-/// Redis' protocol.
+/// Requests of Redis clients.
 pub static REDIS: Requests = Requests::new("redis");
 
 /// For each protocol, the methods that write keys or change leases.
@@ -169,7 +169,7 @@ impl Requests {
         self.protocol
     }
 
-    /// Whether a request for this method was answered before.
+    /// Whether this method already has a row of counters.
     pub fn knows(&self, method: &str) -> bool {
         self.methods.known(method).is_some()
     }
@@ -179,7 +179,8 @@ impl Requests {
         self.methods.known(method)
     }
 
-    /// Counts a request that has ended. Only methods that exist have names: see [`Table::row`].
+    /// Counts a finished request. Pass only names of methods that exist, because each new name
+    /// takes one of a fixed number of rows; see [`Table::row`].
     pub fn ended(&self, method: &str, outcome: Outcome, time: Duration) {
         self.method_ended(method, outcome, time);
     }
@@ -201,12 +202,13 @@ impl Requests {
         method
     }
 
-    /// Counts a stream as open, until [`Requests::stream_ended`]. The method must exist.
+    /// Counts a stream as open, until [`Requests::stream_ended`]. Pass only names of methods that
+    /// exist.
     pub fn stream_begun(&self, method: &str) {
         self.methods.row(method).open.add_one();
     }
 
-    /// See [`Requests::stream_begun`].
+    /// Counts the end of a stream that [`Requests::stream_begun`] counted as open.
     pub fn stream_ended(&self, method: &str) {
         self.methods.row(method).open.take_one();
     }
@@ -237,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_outcome_has_its_place() {
+    fn outcomes_are_listed_in_the_order_of_their_discriminants() {
         for (place, (outcome, _)) in Outcome::ALL.iter().enumerate() {
             assert_eq!(*outcome as usize, place);
         }

@@ -2,7 +2,8 @@
 
 use std::sync::OnceLock;
 
-/// Number of rows, which is more than any protocol has methods, or than there are refusal reasons.
+/// Maximum number of rows. It exceeds the number of methods of any protocol, and the number of
+/// refusal reasons.
 const ROWS_MAX: usize = 128;
 /// The name of the last row, which collects the overflow.
 const OTHERS: &str = "other";
@@ -21,7 +22,7 @@ impl<T: Default> Table<T> {
         Self { rows: [const { OnceLock::new() }; ROWS_MAX] }
     }
 
-    /// The row of this name.
+    /// Returns the row for this name, and creates it on first use.
     pub fn row(&self, name: &str) -> &T {
         let [own @ .., last] = &self.rows;
         let rows = own.iter().map(|row| row.get_or_init(|| (name.to_owned(), T::default())));
@@ -29,7 +30,7 @@ impl<T: Default> Table<T> {
         &found.unwrap_or_else(|| last.get_or_init(|| (OTHERS.to_owned(), T::default()))).1
     }
 
-    /// The row of this name, if it has one.
+    /// Returns the row for this name if it exists, without creating it.
     pub fn known(&self, name: &str) -> Option<&T> {
         self.rows().find(|(known, _)| *known == name).map(|(_, row)| row)
     }
@@ -46,7 +47,7 @@ mod tests {
     use crate::Counter;
 
     #[test]
-    fn names_keep_their_rows_and_those_that_are_too_many_share_one() {
+    fn names_keep_their_rows_and_overflow_shares_the_last() {
         let table = Table::<Counter>::new();
         assert!(table.known("0").is_none());
         for _ in 0..2 {

@@ -22,7 +22,8 @@ impl Default for Text {
 }
 
 impl Text {
-    /// Adds no prefix to names, for metrics that other programs export too.
+    /// Creates a collector that adds no prefix to names, for standard metrics such as
+    /// `process_open_fds`.
     pub fn of_full_names() -> Self {
         Self { prefix: "", ..Self::default() }
     }

@@ -30,21 +30,22 @@ bank! {
     AppendBeforeSync = "append-before-sync",
     /// A sync's error is ignored.
     SyncErrorIgnored = "sync-error-ignored",
-    /// A node that believes that it leads answers linearizable reads without asking a quorum.
+    /// A node that believes it is the leader serves linearizable reads without asking a quorum.
     LocalReadOnFormerLeader = "local-read-on-former-leader",
     /// A new leader starts sessions' deadlines from an older clock.
     LeaseNotCarriedOver = "lease-not-carried-over",
     /// Each replica expires sessions by its own clock.
     ExpiryByFollowersClock = "expiry-by-followers-clock",
-    /// The client counts a lease from when the renewal's answer arrived.
+    /// The client counts its lease from the renewal's response, instead of from sending the
+    /// request.
     RenewalFromReceipt = "renewal-from-receipt",
     /// A snapshot forgets the counter that tokens come from.
     TokenResetBySnapshot = "token-reset-by-snapshot",
     /// A snapshot forgets the queues.
     QueueMissingInSnapshot = "queue-missing-in-snapshot",
-    /// A snapshot forgets remembered replies.
+    /// A snapshot omits the replies that were cached for retries.
     RetriesMissingInSnapshot = "retries-missing-in-snapshot",
-    /// Replies aren't remembered at all.
+    /// The state caches no replies, so a retried write is applied again.
     NoRetryTable = "no-retry-table",
     /// A watch resumes one revision too late.
     WatchResumesLate = "watch-resumes-late",
@@ -52,11 +53,11 @@ bank! {
     WatchResumesEarly = "watch-resumes-early",
     /// An event is delivered before its entry is committed.
     UncommittedEvent = "uncommitted-event",
-    /// Progress is told ahead of events that are still to be sent.
+    /// A watch reports progress past events that it hasn't sent yet.
     ProgressAhead = "progress-ahead",
     /// The last entry of a snapshot is applied once more after a restart.
     AppliedTwiceAfterRestart = "applied-twice-after-restart",
-    /// A snapshot is installed in two steps, and readers see the middle.
+    /// A snapshot is installed in two steps, and readers see the state in between.
     SnapshotInTwoSteps = "snapshot-in-two-steps",
     /// The log is purged before the snapshot that covers it is durable.
     PurgeBeforeSnapshot = "purge-before-snapshot",
@@ -72,11 +73,11 @@ bank! {
     ForwardedTwice = "forwarded-twice",
     /// A stale read ignores the smallest revision that the client asked for.
     StaleBehindMinRevision = "stale-behind-min-revision",
-    /// A semaphore admits one more than it has permits.
+    /// A semaphore admits one more owner than it has permits.
     SemaphoreOneTooMany = "semaphore-one-too-many",
     /// A reader overtakes a writer that waits.
     ReaderOvertakesWriter = "reader-overtakes-writer",
-    /// On a link, the answer to a call that was given up goes to another one.
+    /// On a link, the response to a cancelled call is delivered to another call.
     ReplyToAnotherCall = "reply-to-another-call",
     /// After a link breaks, the client treats its sent calls as unsent, and repeats them.
     RepeatedAfterBreak = "repeated-after-break",
@@ -84,13 +85,14 @@ bank! {
     LeftWhenClosing = "left-when-closing",
     /// A link reads a message twice if only a part of the next one has arrived.
     FrameReadTwice = "frame-read-twice",
-    /// The leader raises the feature level although a member hasn't reported its own.
+    /// The leader raises the feature level although a member hasn't reported which level it
+    /// supports.
     LevelRaisedTooEarly = "level-raised-too-early",
     /// A member checks a write against its own feature level instead of the cluster's.
     LevelNotAsked = "level-not-asked",
     /// A key that one command deletes and creates again keeps its creation revision.
     AnewKeepsCreation = "anew-keeps-creation",
-    /// A comparison over a range looks at the first key alone.
+    /// A comparison over a range checks only the first key.
     FirstKeyCompared = "first-key-compared",
     /// When a transaction deletes a claim, the next waiter gets no grant.
     DeletedClaimHasNoHeir = "deleted-claim-has-no-heir",
@@ -100,93 +102,99 @@ bank! {
     PermitsMissingInSnapshot = "permits-missing-in-snapshot",
     /// The state doesn't check the access rules again when it applies a write.
     RulesNotLookedAtAgain = "rules-not-looked-at-again",
-    /// A write of a connection doesn't wait for the one before it.
+    /// A connection's write is applied although its previous write is missing.
     WriteOvertakesPredecessor = "write-overtakes-predecessor",
-    /// A session's former connection still writes.
+    /// A session's former connection can still write after the session has moved.
     FormerConnectionWrites = "former-connection-writes",
     /// A snapshot forgets the counter for sequential names.
     NamesResetBySnapshot = "names-reset-by-snapshot",
     /// The client doesn't see that its lock was released by force.
     ForcedReleaseUnseen = "forced-release-unseen",
-    /// Watchers are sent changes twice, which our own client hides.
+    /// The server sends a change twice to a watcher. Our own client drops the duplicate.
     ChangeSentTwice = "change-sent-twice",
     /// A member takes a backup from its local state without catching up.
     BackupOfTheStale = "backup-of-the-stale",
     /// A watch that excludes deletions receives them.
     DeletionsForAll = "deletions-for-all",
-    /// A page of locks begins with the last one of the page before.
+    /// A page of the list of locks starts with the last lock of the previous page.
     PageBeginsWithLast = "page-begins-with-last",
     /// A path is listed once for each key below it.
     PathListedTwice = "path-listed-twice",
-    /// A founder whose disk is empty founds the cluster without asking the others.
+    /// A founding member with an empty disk bootstraps the cluster without asking the others.
     BlankFounds = "blank-founds",
     /// A member with an empty disk votes and acknowledges entries before it has caught up.
     BlankVotes = "blank-votes",
-    /// A member with an empty disk votes again after a snapshot that is older than its loss.
+    /// A member that lost its disk votes again after installing a snapshot from before the loss.
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
-    /// A process works on a share before the cluster has granted its lock.
+    /// A process works on a shard before the cluster has granted it the shard's lock.
     ShareBeforeGrant = "share-before-grant",
-    /// A worker records a run's progress without proving that it still owns the share.
+    /// A saga's worker records a run's progress without proving that it still owns the shard.
     RunWithoutGuard = "run-without-guard",
-    /// A worker executes a run's first step before it has recorded the run.
+    /// A saga's worker executes a run's first step before it has recorded the run.
     EffectBeforeRecord = "effect-before-record",
-    /// A worker undoes the steps before a refused one, but not the refused step itself.
+    /// A saga's worker undoes the steps before a refused step, but not the refused step itself.
     RefusedNotUndone = "refused-not-undone",
-    /// A consumer writes its reactions and its new position in two transactions.
+    /// A stream's consumer commits its writes and its new position in two transactions instead of
+    /// one.
     PlaceApart = "place-apart",
-    /// A view shows a new snapshot before it is complete.
+    /// A client's cached view exposes a new snapshot before it has loaded all of it.
     ViewHalfNew = "view-half-new",
-    /// One process's failures open the breaker of the whole fleet.
+    /// One process's failures open the circuit breaker for the whole fleet.
     OneVoteOpens = "one-vote-opens",
-    /// A process keeps the tokens of a part of the rate that it has released.
+    /// A process keeps its rate limiter's tokens after it has released its part of the rate.
     PartLeavesTokens = "part-leaves-tokens",
-    /// A server answers a read while earlier writes still wait.
+    /// The ZooKeeper server answers a read while the connection's earlier writes are still pending.
     ZkReplyOutOfTurn = "zk-reply-out-of-turn",
-    /// A server proposes a group of writes in reverse order.
+    /// The ZooKeeper server proposes a batch of writes in reverse order.
     ZkGroupReversed = "zk-group-reversed",
     /// A write overtakes a waiting read of the same node.
     ZkWriteOvertakesRead = "zk-write-overtakes-read",
-    /// A reply carries its own revision, even after a newer one.
+    /// A ZooKeeper reply carries its own revision as zxid, even if a newer zxid was already sent.
     ZkOwnZxid = "zk-own-zxid",
-    /// A server sends a write's reply before its events.
+    /// The ZooKeeper server sends a write's reply before the write's watch events.
     ZkReplyBeforeEvent = "zk-reply-before-event",
     /// A one-shot watch stays after it has fired.
     ZkWatchStays = "zk-watch-stays",
-    /// A server restores watches without comparing zxids.
+    /// The ZooKeeper server restores watches without comparing zxids, so it misses changes.
     ZkMissedChangeIgnored = "zk-missed-change-ignored",
     /// Each connection numbers its sequential nodes itself.
     ZkLocalSequence = "zk-local-sequence",
-    /// A read of the claim before one's own looks only at the waiters.
+    /// A query for the claim ahead of the caller's sees only waiters, and misses the owner.
     PredecessorMissed = "predecessor-missed",
     /// A put that changes a leader's value wakes no observer.
     PutProclaimsUnseen = "put-proclaims-unseen",
-    /// A repeated write is forbidden, although its first attempt was done.
+    /// A retried write is refused for lack of rights, although its first attempt succeeded.
     FirstAnswerForgotten = "first-answer-forgotten",
     /// The state doesn't check the owners of sessions in nested transactions.
     NestedSessionUnchecked = "nested-session-unchecked",
-    /// A full state gives several refusals of one entry to the wrong requests.
+    /// When the state is full and several requests of one entry are refused, the refusals go to the
+    /// wrong requests.
     RefusalsMisplaced = "refusals-misplaced",
-    /// The record of a finished run is deleted with its caller's session.
+    /// The marker that a run-once job has finished is deleted together with its caller's session.
     OnceMarkNotKept = "once-mark-not-kept",
     /// A snapshot drops the events that a watch hasn't delivered yet.
     SnapshotDropsEvents = "snapshot-drops-events",
     /// A snapshot that contains a grant doesn't wake the waiter.
     SnapshotWakesNobody = "snapshot-wakes-nobody",
-    /// The client keeps the first parts of a revision when their stream breaks.
+    /// When a watch stream breaks within a revision that is sent in parts, the client keeps the
+    /// parts that it has received.
     PartsKeptAfterBreak = "parts-kept-after-break",
-    /// A member that stops between two parts tells the client to resume after their revision.
+    /// A member that stops between two parts of a revision tells the client to resume after that
+    /// revision.
     PartCountsAsWhole = "part-counts-as-whole",
-    /// A member forgets a lost answer when it has waited for a leader in vain.
+    /// A member that times out waiting for a leader forgets that an earlier attempt of the write
+    /// got no answer.
     LostAnswerForgotten = "lost-answer-forgotten",
-    /// A leader that regains its majority ignores the stamps of its pending entries.
+    /// A leader that regains its majority ignores the timestamps of its pending entries.
     ClockSetBack = "clock-set-back",
-    /// A read shares a confirmation that the leader gave before the read began.
+    /// A read reuses a leadership confirmation from before the read began.
     ReadJoinsRound = "read-joins-round",
     /// The client doesn't withdraw a lock request that arrives after the release.
     LateClaimStays = "late-claim-stays",
     /// A read at the oldest revision that is kept is refused as compacted.
     OldestRevisionRefused = "oldest-revision-refused",
-    /// A state from a snapshot answers for its oldest revision with the next one.
+    /// After loading a snapshot, a read at the oldest retained revision returns the next revision's
+    /// data.
     OldestVersionMissing = "oldest-version-missing",
     /// Of two sessions that are renewed at exactly their deadline, the second counts as alive.
     ExpiredSessionRenewed = "expired-session-renewed",
@@ -198,15 +206,18 @@ bank! {
     RestoreWithoutJump = "restore-without-jump",
     /// A restore doesn't give sessions their whole TTL.
     RestoreKeepsDeadlines = "restore-keeps-deadlines",
-    /// The client reports the last refusal of a plain put, although an earlier attempt may be done.
+    /// The client reports a plain put as refused, although an earlier attempt may have been
+    /// applied.
     LastRefusalCounts = "last-refusal-counts",
-    /// The client reports a lost session, although an earlier attempt may be done.
+    /// The client reports that the session is lost, although an earlier attempt may have been
+    /// applied.
     LostSessionCounts = "lost-session-counts",
-    /// A member that has lost its log takes part, because it has a snapshot.
+    /// A member that has lost its log still takes part in Raft, because it has a snapshot.
     SnapshotProvesMembership = "snapshot-proves-membership",
     /// A member accepts the messages of another cluster of the same name.
     InstanceNotCompared = "instance-not-compared",
-    /// A founder with an empty disk founds a cluster, although a leader has called it.
+    /// A founding member with an empty disk bootstraps a cluster, although a leader has contacted
+    /// it.
     CalledFounderFounds = "called-founder-founds",
     /// Members don't compare their state hashes.
     HashesNotCompared = "hashes-not-compared",
@@ -218,9 +229,9 @@ bank! {
     RedisTokenKept = "redis-token-kept",
     /// A member answers a Redis command that changes nothing without catching up.
     RedisStaleRead = "redis-stale-read",
-    /// A member proposes the claims of a set in two log entries.
+    /// A member proposes the claims of a lock set in two log entries instead of one.
     SetInTwoEntries = "set-in-two-entries",
-    /// A member keeps a set whose tokens aren't consecutive.
+    /// A member keeps a lock set whose tokens aren't consecutive.
     SetTokensUnchecked = "set-tokens-unchecked",
     /// A member reports a grant after a requeue with an unknown outcome.
     GrantAfterUnknownRequeue = "grant-after-unknown-requeue",

@@ -11,11 +11,13 @@ pub struct Effects {
     pub renewed: Vec<u64>,
     /// Sessions that were closed.
     pub closed: Vec<u64>,
-    /// Semaphores whose permits were set, with the number. After 0, the claims determine it again.
+    /// Semaphores whose permits were set, with the new number. 0 removes the setting, so that the
+    /// claims determine the permits again.
     pub permits: Vec<(Vec<u8>, u32)>,
     /// Revisions of the rules, each with the keyspace's revision when it was made.
     pub rules: Vec<(u64, u64)>,
-    /// Sessions that were handed over to a connection, with the keyspace's revision then.
+    /// Sessions that were attached to a connection, each with the connection and the keyspace's
+    /// revision at that time.
     pub attached: Vec<(u64, u64, u64)>,
 }
 
@@ -28,7 +30,7 @@ pub fn note(note: impl FnOnce(&mut Effects)) {
     EFFECTS.with_borrow_mut(note);
 }
 
-/// Takes the effects recorded since the last call. The world calls it after each entry.
+/// Takes the effects recorded since the last call. The simulation calls it after each entry.
 #[must_use]
 pub fn take() -> Effects {
     EFFECTS.take()

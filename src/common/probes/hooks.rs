@@ -1,4 +1,5 @@
-//! Hooks that report events inside servers and clients to their world as they happen.
+//! Hooks through which servers and clients report internal events to the simulation, and ask it
+//! which faults to inject.
 
 use std::{any::Any, cell::RefCell, rc::Rc, time::Duration};
 
@@ -17,29 +18,29 @@ pub struct Message {
     pub to: u64,
 }
 
-/// The fate of a message.
+/// What the simulated network does with a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fate {
     #[default]
     Deliver,
-    /// It arrives after this delay. Later messages may overtake it.
+    /// The message arrives after this delay. Later messages may overtake it.
     Delay(Duration),
-    /// It arrives twice, the second time after this delay.
+    /// The message arrives twice, the second time after this delay.
     Twice(Duration),
-    /// It never arrives; the sender learns that at once.
+    /// The message never arrives, and the sender gets an error at once.
     Lose,
-    /// The receiver handles it, but the answer is lost.
+    /// The receiver handles the message, but its answer is lost.
     LoseAnswer,
-    /// It never arrives, and the sender waits until its own deadline.
+    /// The message never arrives, and the sender waits until its own deadline.
     Hang,
 }
 
-/// The fate of a segment of a connection's bytes.
+/// What the simulated network does with a TCP segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transit {
-    /// It arrives after this delay, and after all earlier segments.
+    /// The segment arrives after this delay, and after all earlier segments.
     Arrives(Duration),
-    /// It is lost, and will be retransmitted.
+    /// The segment is lost, and will be retransmitted.
     Stalls,
     /// The connection breaks after a delay, and delivers a part of the segment as its last bytes.
     Breaks {
@@ -72,8 +73,7 @@ pub enum Happening {
     SnapshotReceived,
     /// A change of members was proposed.
     MembersProposed,
-    /// A change of voters is half done: the leader that makes it has applied the configuration with
-    /// both groups.
+    /// A change of voters is half done: the leader has applied the joint configuration.
     VotersHalfChanged,
     /// This node became leader.
     Led,
@@ -83,19 +83,22 @@ pub enum Happening {
     WaitBegun,
     /// A watch's reader pauses, so that events pile up.
     WatchHeldUp,
-    /// A part of a revision was sent, and the next is about to follow.
+    /// A watch sent one part of a large revision, and is about to send the next.
     PartSent,
-    /// An attempt of a numbered write ended without an answer. Reported for the leader.
+    /// An attempt of a write with a sequence number got no answer. The event is attributed to the
+    /// leader, so that a fault hits the leader.
     AnswerLost,
-    /// A client sends a numbered write with a long deadline. Reported for the leader.
+    /// A client sends a write with a sequence number and a long deadline. The event is attributed
+    /// to the leader.
     NumberedWriteSent,
     /// A session is about to expire.
     SessionNearEnd,
     /// A client is about to write, and to read on this member as soon as it has the answer.
     ReadFollowsWrite,
-    /// A client is about to ask for a lock that it releases at once. Reported for the leader.
+    /// A client is about to ask for a lock that it releases at once. The event is attributed to the
+    /// leader.
     LockAsked,
-    /// A client is about to send several writes at once. Reported for the leader.
+    /// A client is about to send several writes at once. The event is attributed to the leader.
     BurstBegun,
 }
 
@@ -118,9 +121,10 @@ pub trait World {
     fn applies(&self);
     /// Returns the delay with which the current server learns that a read is confirmed.
     fn confirm_time(&self) -> Duration;
-    /// Returns the size of a part of a revision, if the world lowers the protocol's.
+    /// Returns the size of the parts into which watches split a large revision, if the simulation
+    /// overrides the default.
     fn part_bytes(&self) -> Option<usize>;
-    /// Returns the pause between two parts of a revision.
+    /// Returns how long a watch pauses between two parts of a large revision.
     fn part_gap(&self) -> Duration;
     /// Returns the current limit of the state's memory, if any.
     fn state_bytes_max(&self) -> Option<u64>;
@@ -149,7 +153,7 @@ pub fn listen(world: Option<Rc<dyn World>>) {
 }
 
 fn ask<T: Default>(question: impl FnOnce(&dyn World) -> T) -> T {
-    // Cloned, so that the world may be replaced while it answers.
+    // Clone the handle to end the borrow, so that the callback may replace the world.
     let world = WORLD.with_borrow(Clone::clone);
     world.map(|world| question(&*world)).unwrap_or_default()
 }

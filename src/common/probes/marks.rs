@@ -7,7 +7,8 @@ macro_rules! marks {
     ($($(#[$doc:meta])* $mark:ident = $name:literal,)*) => {
         $($(#[$doc])* pub const $mark: &str = $name;)*
 
-        /// All required marks. If many seeds miss one, the faults are too mild.
+        /// All marks that the seeds must reach. If a large set of seeds misses one, the faults are
+        /// too mild.
         pub const ALL: &[&str] = &[$($mark,)*];
     };
 }
@@ -24,7 +25,7 @@ marks! {
     SNAPSHOT_BUILT = "snapshot was built",
     /// A snapshot from the leader replaced a state that was in use.
     SNAPSHOT_INSTALLED = "snapshot was installed over a running state",
-    /// A read needed a version that had left memory.
+    /// A read needed an old version that had been spilled out of memory.
     HISTORY_READ_BACK = "history was read back into memory",
     STARTED_WITH_SNAPSHOT = "server started from its snapshot",
     /// All members were upgraded, and the cluster raised its feature level.
@@ -54,15 +55,15 @@ marks! {
     /// A leader proposed a write and no quorum answered.
     WRITE_WITHOUT_QUORUM = "write ended without an answer of a quorum",
     WRITE_FORWARDED = "write was forwarded",
-    /// A request came again, and got the first answer.
+    /// A retried request got the cached reply of its first attempt.
     RETRY_REMEMBERED = "retry was answered from the remembered replies",
     /// A stale read came with a revision that the member didn't have yet.
     STALE_READ_WAITED = "stale read waited for its smallest revision",
-    /// A session expired, and a waiter was granted what it held.
+    /// A session expired, and its lock was granted to a waiter.
     WAITER_GRANTED_AFTER_EXPIRY = "waiter was granted after an expiry",
     /// A client tried to renew an expired session.
     RENEWAL_AFTER_EXPIRY = "renewal arrived after expiry",
-    /// A client's own count of a lease ran out.
+    /// A lease ran out by its client's own clock.
     LEASE_LAPSED = "lease ran out where its client counts it",
     /// A session expired in the cluster while its client was cut off from all servers.
     EXPIRED_WHILE_CUT_OFF = "session expired while its owner was cut off",
@@ -96,7 +97,7 @@ marks! {
     RETRY_AFTER_REVOCATION = "retry was answered after its right was revoked",
     /// A caller named another user's session.
     FOREIGN_SESSION_REFUSED = "another user's session was refused",
-    /// A full state refused several requests of one entry, and admitted others.
+    /// The state was full, and refused several requests of one entry while it admitted others.
     SEVERAL_REFUSED = "full state refused several requests of an entry",
     /// A snapshot replaced the state while a watch had events to deliver.
     SNAPSHOT_OVER_EVENTS = "snapshot arrived while events waited",
@@ -119,8 +120,8 @@ marks! {
 /// An operator found a quarantined member. Only faults beyond the guarantees cause that.
 pub const QUARANTINED: &str = "member was quarantined";
 
-/// Replication asked for purged entries. This mark is counted but not required of a good set: fewer
-/// than one seed in two hundred reaches it. The tests of log reads cover the case.
+/// Replication asked for purged entries. This mark is counted, but the seeds aren't required to
+/// reach it: fewer than one seed in two hundred reaches it. The tests of log reads cover the case.
 pub const PURGED_UNDER_READER: &str = "log was purged under a stream to a follower";
 
 thread_local! {

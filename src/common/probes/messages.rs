@@ -75,7 +75,7 @@ pub async fn wait_for_confirmation() {
     }
 }
 
-/// Waits between two parts of a revision, as a real connection's window makes a server do.
+/// Pauses between two parts of a large revision, as flow control would on a real connection.
 pub async fn wait_between_parts() {
     happened(Happening::PartSent);
     let gap = part_gap();

@@ -161,7 +161,8 @@ impl TcpStream {
                 }
                 let lasted = now.duration_since(first.sent);
                 if first.again.is_some() && state.silence_max.is_some_and(|max| lasted > max) {
-                    // The sender gives up, and this side doesn't hear of it.
+                    // The sender times out and breaks the connection, without the receiver being
+                    // notified.
                     state.segments.clear();
                     state.deaf = true;
                     self.outgoing.state.lock().put(None, now, None);
@@ -269,7 +270,7 @@ struct State {
     reader: Option<Waker>,
     writer: Option<Waker>,
     alarm: Alarm,
-    /// The last segment ends the stream.
+    /// Whether the segment that ends the stream has been sent.
     ended: bool,
     /// The reader has gone.
     deaf: bool,
@@ -277,10 +278,10 @@ struct State {
 }
 
 struct Segment {
-    /// Empty at the end of the stream; `None` if the connection broke.
+    /// The segment's payload. Empty marks the end of the stream, and `None` a broken connection.
     bytes: Option<Bytes>,
     sent: Instant,
-    /// The time of its arrival, or of its next retransmission.
+    /// When the segment arrives, or is next retransmitted.
     due: Instant,
     /// The next retransmission timeout, while the segment is stalled.
     again: Option<Duration>,
@@ -328,7 +329,8 @@ impl Alarm {
     fn set(&mut self, due: Instant, context: &mut Context<'_>) {
         let is_set = |(at, waker): &(Instant, Waker)| *at == due && waker.will_wake(context.waker());
         if !self.0.as_ref().is_some_and(is_set) {
-            // madsim's timers ring after the sleep is dropped, too.
+            // Poll the sleep once to register the waker. madsim's timer still fires after the sleep
+            // is dropped.
             let _ = Pin::new(&mut sleep_until(due)).poll(context);
             self.0 = Some((due, context.waker().clone()));
         }

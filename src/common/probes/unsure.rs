@@ -1,7 +1,8 @@
 //! Counts the attempts of a client's calls that ended without an answer.
 //!
-//! A repeated call can end in a refusal that applies only to its last attempt. The history must
-//! know that, because the checkers assume that a refused call had no effect.
+//! If a retried call is refused, the refusal applies only to its last attempt: an earlier one may
+//! have taken effect. The simulation's history must record that, because the checkers otherwise
+//! assume that a refused call had no effect.
 
 use std::{cell::RefCell, collections::BTreeMap};
 

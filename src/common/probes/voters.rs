@@ -1,4 +1,5 @@
-//! Records the voters from the current entry on, because the replica knows nothing of members.
+//! Passes changes of the voters from Raft to the simulation, because the replica doesn't know the
+//! members.
 
 use std::cell::RefCell;
 

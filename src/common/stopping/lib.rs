@@ -1,4 +1,4 @@
-//! The one signal that the server stops, for everyone who keeps something open.
+//! The server's shutdown signal, for all tasks that keep something open.
 
 use std::sync::{
     Arc,
@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// A flag that is raised once, and those who wait for it. Clones are the same signal.
+/// A flag that is raised once, and that tasks can wait for. Clones share the flag.
 #[derive(Clone, Default)]
 pub struct Stopping {
     signal: Arc<Signal>,
@@ -20,26 +20,28 @@ struct Signal {
 }
 
 impl Stopping {
-    /// A signal that isn't raised.
+    /// Creates a signal that isn't raised.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Raises it, for ever. Everyone who waits is woken, in the order of their coming.
+    /// Raises the signal permanently, and wakes all waiters in the order in which they began to
+    /// wait.
     pub fn stop(&self) {
         self.signal.raised.store(true, Ordering::SeqCst);
         self.signal.notify.notify_waiters();
     }
 
-    /// It was raised.
+    /// Whether the signal has been raised.
     pub fn is_stopping(&self) -> bool {
         self.signal.raised.load(Ordering::SeqCst)
     }
 
-    /// Waits until it is raised. Cancel safe.
+    /// Waits until the signal is raised. Cancel safe.
     pub async fn wait(&self) {
         let mut notified = std::pin::pin!(self.signal.notify.notified());
-        // Enlists before the look, so that a signal in between isn't missed.
+        // Register before checking the flag, so that a signal between the check and the wait isn't
+        // missed.
         notified.as_mut().enable();
         if !self.is_stopping() {
             notified.await;

@@ -30,15 +30,15 @@ pub type Accepted = tokio_rustls::server::TlsStream<TcpStream>;
 /// the port could fill the disk with them.
 const WARNING_PAUSE: Duration = Duration::from_secs(1);
 
-/// The ports that are [kept](Acceptor::keep) in this process.
+/// The TLS ports of this process. [`Acceptor::keep`] registers them.
 static SERVED: Mutex<Vec<Weak<Renewed<ServerConfig>>>> = Mutex::new(Vec::new());
 
 /// A port with TLS, and how long its certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Served {
-    /// The port is for other members of a cluster, and not for clients.
+    /// Whether this is the peer port rather than the client port.
     pub among_members: bool,
-    /// The last second of its validity.
+    /// The certificate's expiry time.
     pub ends: UnixTime,
 }
 
@@ -91,8 +91,8 @@ impl Acceptor {
         self.renewed.keep().await;
     }
 
-    /// Makes the handshake, within `limit`. `None` if it fails, which is logged. Cancel safe: the
-    /// connection is closed then.
+    /// Performs the handshake, with `limit` as timeout. If it fails, logs why and returns `None`.
+    /// Cancel safe: cancelling closes the connection.
     pub async fn accept(&self, stream: TcpStream, peer: SocketAddr, limit: Duration) -> Option<Accepted> {
         let mut config = self.renewed.current().await;
         if !self.also.is_empty() {

@@ -31,13 +31,13 @@ use crate::{
     words::{self, Side, Why},
 };
 
-/// A connection that both sides accept.
+/// A TLS connection that both sides have accepted.
 pub type Dialled = TokioIo<Greeted>;
 
 /// Minimum interval between warnings about the same failure at the same address.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 
-/// Why no connection was made: nothing was sent on it.
+/// Why connecting failed. In every case, no request was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectFailure {
     /// The TCP connection failed.

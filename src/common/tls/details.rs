@@ -28,7 +28,7 @@ pub(crate) struct Details {
     pub(crate) is_ca: bool,
     /// The extended key usage. `None` without that extension, which allows every purpose.
     pub(crate) purposes: Option<Vec<String>>,
-    /// It has a subjectAltName, the only place where verifiers look for hosts.
+    /// Whether the certificate has a subjectAltName, the only place where verifiers look for hosts.
     pub(crate) has_names: bool,
     /// Critical extensions that webpki doesn't support.
     pub(crate) unknown: Vec<String>,
@@ -37,7 +37,7 @@ pub(crate) struct Details {
 /// Extensions that webpki understands.
 const SUPPORTED: [&str; 6] = ["2.5.29.15", "2.5.29.17", "2.5.29.19", "2.5.29.30", "2.5.29.31", "2.5.29.37"];
 
-/// Names of identifiers that people know from OpenSSL or their CA.
+/// The names that OpenSSL and CAs use for common object identifiers (OIDs).
 const NAMES: &[(&str, &str)] = &[
     ("1.2.840.113549.1.1.4", "MD5 with RSA"),
     ("1.2.840.113549.1.1.5", "SHA-1 with RSA"),
@@ -77,7 +77,7 @@ const NAMES: &[(&str, &str)] = &[
     ("2.5.4.11", "OU"),
 ];
 
-/// The usual name of an identifier, or else its numbers.
+/// Returns an OID's usual name, or else its dotted numbers.
 fn usual_name(identifier: &Oid<'_>) -> String {
     let numbers = identifier.to_id_string();
     NAMES.iter().find(|(own, _)| *own == numbers).map_or(numbers, |(_, name)| (*name).to_owned())
@@ -103,7 +103,8 @@ impl Details {
             let identifier = extension.oid.to_id_string();
             match extension.parsed_extension() {
                 ParsedExtension::SubjectAlternativeName(_) => details.has_names = true,
-                // The parsed form has lost the order of the purposes.
+                // Parse the raw extension again, because x509-parser's form loses the order of the
+                // purposes.
                 ParsedExtension::ExtendedKeyUsage(_) => {
                     let purposes = <Vec<Oid<'_>>>::from_der(extension.value).ok();
                     details.purposes = purposes.map(|(_, purposes)| purposes.iter().map(usual_name).collect());
@@ -116,12 +117,13 @@ impl Details {
     }
 }
 
-/// Writes a subject as webpki gives it, such as `CN=ca, O=Example`.
+/// Formats a subject, given in webpki's raw form, as text such as `CN=ca, O=Example`.
 pub(crate) fn name(contents: &[u8]) -> String {
     joined(subject::parts(contents).unwrap_or_default().iter().flat_map(|part| part.iter()))
 }
 
-/// Escapes the values, because a certificate's author can put anything there.
+/// Joins a name's attributes into one string. Escapes the values, because a certificate's author
+/// can put anything there.
 fn joined<'a>(attributes: impl Iterator<Item = &'a AttributeTypeAndValue<'a>>) -> String {
     let parts = attributes.map(|attribute| {
         let text = String::from_utf8_lossy(attribute.as_slice());

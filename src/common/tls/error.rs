@@ -1,7 +1,7 @@
 //! Errors for unusable certificates. Their messages say how to fix the problem.
 
-/// Why a group of files can't be used. Each names the file, what is wrong with it, and what would
-/// be right.
+/// Why a certificate, key or CA file can't be used. Each message names the file, the problem and
+/// the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
     /// The file is missing, or may not be read.
@@ -17,7 +17,7 @@ pub enum TlsError {
     Form {
         /// The file's name.
         file: String,
-        /// What is wrong, and what would be right.
+        /// The problem and its fix.
         why: String,
     },
     /// The key doesn't match the certificate.
@@ -31,7 +31,7 @@ pub enum TlsError {
     /// The certificate has expired.
     #[error("the certificate in {file} expired at {at}; renew it")]
     Expired {
-        /// Its file.
+        /// The certificate's file.
         file: String,
         /// The expiry time, in UTC.
         at: String,
@@ -39,7 +39,7 @@ pub enum TlsError {
     /// The certificate isn't valid yet.
     #[error("the certificate in {file} is not valid before {at}; is this machine's clock right?")]
     TooEarly {
-        /// Its file.
+        /// The certificate's file.
         file: String,
         /// The start of its validity, in UTC.
         at: String,
@@ -47,9 +47,9 @@ pub enum TlsError {
     /// The other members would refuse the certificate, since they verify it against the same CAs.
     #[error("the certificate in {file} {why}")]
     Refused {
-        /// Its file.
+        /// The certificate's file.
         file: String,
-        /// Why, and what would be right.
+        /// The problem and its fix.
         why: String,
     },
 }

@@ -1,4 +1,4 @@
-//! The files that belong together, and their contents.
+//! Reads a group: the certificate, key and CA files that one side of a connection uses.
 
 use std::{fmt, fs::File, io::Read, path::PathBuf};
 
@@ -14,7 +14,7 @@ pub enum Source {
     File(PathBuf),
     /// Bytes in memory, which never change.
     Given {
-        /// What they are called in messages, such as "the given CA".
+        /// The name to show in messages, such as "the given CA".
         name: &'static str,
         /// The PEM.
         pem: Vec<u8>,
@@ -30,7 +30,7 @@ impl fmt::Display for Source {
     }
 }
 
-/// Shows the name alone: the bytes may be a key.
+/// Shows only the name, because the bytes may be a private key.
 impl fmt::Debug for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Source({self})")
@@ -86,12 +86,12 @@ impl Source {
 pub struct Group {
     /// This side's certificate, with the intermediate ones after it, and its key.
     pub identity: Option<(Source, Source)>,
-    /// The CAs that sign the other side's certificates. A server without them asks its clients for
-    /// none.
+    /// The CAs that sign the other side's certificates. Without them, a server doesn't ask for
+    /// client certificates.
     pub ca: Option<Source>,
-    /// For a cluster member, the host name under which the others reach it. Its certificate is then
-    /// verified against its own CAs for this name, as both server and client, as the others will
-    /// do.
+    /// For a cluster member, the host name under which the other members reach it. If set, the
+    /// member verifies its own certificate for this name against its own CAs, as a server and as a
+    /// client certificate, just as the others will.
     pub member: Option<String>,
 }
 

@@ -33,7 +33,7 @@
 /// The default protocol (ALPN) of both sides: HTTP/2.
 pub const HTTP: &[u8] = b"h2";
 
-/// HTTP/1.1, for ports that take it [as well](Acceptor::also).
+/// The ALPN name of HTTP/1.1, for ports that accept it [as well](Acceptor::also).
 pub const HTTP1: &[u8] = b"http/1.1";
 
 mod acceptor;

@@ -29,7 +29,7 @@ impl Group {
     /// [`Connector::new`](crate::Connector::new) need.
     ///
     /// # Errors
-    /// The first thing that is wrong.
+    /// The first problem found.
     pub fn check(&self) -> Result<(), TlsError> {
         make(self, &self.read()?).map(drop)
     }
@@ -91,7 +91,7 @@ fn roots(source: &Source, pem: &[u8]) -> Result<RootCertStore, TlsError> {
     Ok(store)
 }
 
-/// A certificate that was refused before any CA was looked at.
+/// Describes a refused certificate by itself, without intermediates or CAs.
 fn alone(certificate: &CertificateDer<'_>) -> Refused {
     Refused::new(certificate, &[], &Arc::new(RootCertStore::empty()))
 }
@@ -130,8 +130,8 @@ fn pair((cert, cert_pem): (&Source, &[u8]), (key, key_pem): (&Source, &[u8])) ->
 }
 
 /// Returns the last second in which a whole chain is valid. Fails if the first certificate has
-/// expired or isn't valid yet. An expired intermediate is no error, since the other side may know
-/// its successor.
+/// expired or isn't valid yet. An expired intermediate is no error, since the other side may have a
+/// renewed one.
 fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<UnixTime, TlsError> {
     let mut times = chain.iter().map(validity);
     let first = times.next().flatten();
@@ -146,8 +146,9 @@ fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> 
     Ok(times.flatten().map(|(_, until)| until).fold(until, UnixTime::min))
 }
 
-/// Returns the start and end of a certificate's validity. The verifier reveals them in its errors
-/// for a time before and a time after. It checks the time first, so it needs no CA.
+/// Returns the start and end of a certificate's validity. It verifies the certificate at a far
+/// future and a far past time, and takes the dates from webpki's errors. webpki checks the time
+/// first, so no CA is needed.
 fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     let certificate = webpki::EndEntityCert::try_from(certificate).ok()?;
     let ask = |seconds: u64| {

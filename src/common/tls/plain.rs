@@ -12,11 +12,11 @@ pub const TLS_ALONE: &str = "this port takes connections with TLS alone";
 
 /// The first byte of HTTP/2's client preface, `PRI * HTTP/2.0`. No TLS handshake starts with it.
 const BEGINNING: u8 = b'P';
-/// Empty SETTINGS, with which a server of HTTP/2 must begin.
+/// An empty SETTINGS frame, which an HTTP/2 server must send first.
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 /// The type of the frame that ends a connection.
 const GOAWAY: u8 = 7;
-/// Its code for a connection that isn't secure enough.
+/// The GOAWAY error code for a connection that isn't secure enough.
 const INADEQUATE_SECURITY: [u8; 4] = [0, 0, 0, 0xc];
 
 /// Peeks at the first byte, and returns whether it begins plaintext HTTP/2. Cancel safe.

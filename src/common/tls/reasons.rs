@@ -1,4 +1,4 @@
-//! Why a certificate can't be used: what is missing or different in it, and what is needed.
+//! Builds the messages that explain why a certificate was refused, and how to fix it.
 
 use std::sync::Arc;
 
@@ -9,15 +9,15 @@ use rustls::{
 
 use crate::details::{Details, algorithm, date, kind_of_key, name};
 
-/// The signatures that verifiers accept here.
+/// The part of a message that lists the supported signature algorithms.
 const SIGNATURES: &str =
     "SHA-256, SHA-384 or SHA-512 by a key of RSA (2048 bits or more), ECDSA P-256 or P-384, or Ed25519 is needed";
 /// The shortest RSA key that verifiers accept.
 const RSA_BITS_MIN: u32 = 2048;
-/// A message names no more CAs of a file than this.
+/// Maximum number of CAs that a message lists.
 const CAS_SHOWN_MAX: usize = 4;
 
-/// A certificate that was refused, with all that belongs to the decision.
+/// A refused certificate, with its chain and the CAs that it was verified against.
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
     /// The certificate, and the intermediate ones that came with it.
@@ -62,7 +62,7 @@ fn short_key(ca: &TrustAnchor<'_>) -> Option<String> {
     (bits < RSA_BITS_MIN).then_some(key)
 }
 
-/// What is wrong with a certificate, as the rest of a sentence.
+/// Describes a certificate's problem, worded to follow "the certificate" in a message.
 pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&Refused>) -> String {
     match error {
         // `BadSignature` occurs if two CAs have the same name.
@@ -152,8 +152,8 @@ fn by_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
     }
 }
 
-/// Describes flaws for which the other side may refuse a certificate, as far as they show without a
-/// CA.
+/// Describes flaws for which the other side may refuse a certificate. Only flaws that can be found
+/// without a CA are covered.
 pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<String> {
     let own = Details::read(own)?;
     let purpose = if serves { "serverAuth" } else { "clientAuth" };
@@ -176,8 +176,8 @@ pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<Str
     (!found.is_empty()).then(|| found.join("; "))
 }
 
-/// The names of a certificate as the verifier lists them: `DnsName("a")`, `IpAddress(127.0.0.1)`.
-/// Its author could put anything there.
+/// Formats a certificate's host names for a message. The input has the verifier's form, such as
+/// `DnsName("a")` or `IpAddress(127.0.0.1)`, and is untrusted.
 pub(crate) fn names(presented: &[String]) -> String {
     const SHOWN_MAX: usize = 8;
     let bare = |name: &String| {

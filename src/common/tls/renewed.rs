@@ -33,7 +33,7 @@ const EXPIRY_PAUSE: Duration = Duration::from_secs(24 * 3600);
 pub(crate) struct Renewed<T> {
     group: Group,
     make: fn(&Material) -> Result<T, TlsError>,
-    /// This side listens.
+    /// Whether this is the server side.
     serves: bool,
     state: Mutex<State<T>>,
 }
@@ -48,12 +48,12 @@ struct State<T> {
     /// Why the last reload failed, and whether that was logged.
     broken: Option<(TlsError, bool)>,
     warned: Option<Instant>,
-    /// The certificate's expiry has been logged.
+    /// Whether the warning that the certificate has expired was logged.
     logged_expiry: bool,
 }
 
 impl<T: Send + Sync + 'static> Renewed<T> {
-    /// Reads the files for the first time, for the side that `serves` or for the other one.
+    /// Reads the files for the first time. `serves` is true on the server side.
     pub(crate) fn new(
         group: Group,
         serves: bool,
@@ -78,7 +78,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         &self.group
     }
 
-    /// The last second of this side's certificate.
+    /// Returns the expiry time of this side's certificate.
     pub(crate) fn expires(&self) -> Option<UnixTime> {
         self.state.lock().expires
     }

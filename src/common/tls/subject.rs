@@ -1,4 +1,4 @@
-//! The name and the subject in a certificate, by which a server knows its client.
+//! Extracts the name and the subject from a certificate. A server identifies its clients by them.
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
@@ -8,7 +8,7 @@ use x509_parser::{
     x509::{AttributeTypeAndValue, RelativeDistinguishedName},
 };
 
-/// The string types that encode ASCII as UTF-8 does.
+/// The ASN.1 string types in which ASCII text has the same bytes as in UTF-8.
 const STRINGS: [Tag; 4] = [Tag::Utf8String, Tag::PrintableString, Tag::Ia5String, Tag::TeletexString];
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -23,9 +23,11 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// Its SPIFFE id, or else its common name, or else its first URI or DNS name.
+/// Returns the name that identifies a certificate's holder: its SPIFFE id, or else its common name,
+/// or else its first URI or DNS name.
 ///
-/// Issuers of SPIFFE ids may put a DNS name into the common name, which many programs share.
+/// The SPIFFE id comes first, because SPIFFE issuers may give many programs the same DNS name as
+/// their common name.
 pub fn name(certificate: &CertificateDer<'_>) -> Option<String> {
     let certificate = EndEntityCert::try_from(certificate).ok()?;
     let spiffe_id = certificate.valid_uri_names().find(|uri| is_spiffe_id(uri)).map(str::to_owned);
@@ -101,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// Names with a colon are URIs.
+    /// Creates a certificate with these alternative names. Names with a colon become URIs.
     fn certificate(common_name: Option<&str>, names: &[&str]) -> CertificateDer<'static> {
         let name = |name: &&str| match name.contains(':') {
             true => SanType::URI((*name).try_into().unwrap()),

@@ -1,4 +1,4 @@
-//! Groups of files, good and bad, and handshakes between them over real sockets.
+//! Tests loading valid and invalid certificate files, and handshakes over real sockets.
 
 use std::{
     fs,
@@ -31,7 +31,7 @@ struct Files {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// A CA in a directory of its own.
+/// Creates a CA in a new temporary directory.
 fn files(name: &str) -> Files {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
@@ -47,7 +47,7 @@ impl Files {
         self.directory.path().join(name)
     }
 
-    /// Signs a certificate for these hosts, from the one year to the other.
+    /// Signs a certificate for these hosts, valid between the two `years`.
     fn sign(&self, name: &str, hosts: &[&str], years: (i32, i32), usages: &[ExtendedKeyUsagePurpose]) -> Group {
         let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
         let mut params = CertificateParams::new(hosts).unwrap();
@@ -76,7 +76,7 @@ fn error_of(group: &Group) -> String {
 }
 
 #[test]
-fn a_good_group_is_good_and_each_bad_file_is_named() {
+fn valid_files_pass_and_errors_name_the_bad_file() {
     let files = files("one");
     let good = files.good("node");
     assert_eq!(good.check(), Ok(()));
@@ -117,7 +117,7 @@ fn a_good_group_is_good_and_each_bad_file_is_named() {
     assert!(error_of(&with(".", "node.key", "ca.pem")).contains("it is a directory"));
 }
 
-/// Editors on Windows save them so, secret stores hand them out so, and `cat` puts them together.
+/// Covers the forms that Windows editors, secret stores and `cat` produce.
 #[test]
 fn certificates_and_keys_are_read_however_they_were_saved() {
     let (files, two) = (files("one"), files("two"));
@@ -146,7 +146,7 @@ fn certificates_and_keys_are_read_however_they_were_saved() {
 }
 
 #[test]
-fn a_members_certificate_is_held_against_its_own_cas() {
+fn a_members_certificate_is_verified_against_its_own_cas() {
     use ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
     let (one, two) = (files("one"), files("two"));
     let member = |group: Group, host: &str| Group { member: Some(host.to_owned()), ..group };
@@ -164,7 +164,7 @@ fn a_members_certificate_is_held_against_its_own_cas() {
     assert!(why.contains("is not signed by a CA of this group (it knows CN=two), but by CN=one"), "{why}");
 }
 
-/// A server that says a word to each of its connections, and echoes what it hears.
+/// Starts a server that greets each connection and then echoes its input. Returns the port.
 async fn serve(acceptor: Acceptor) -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -189,7 +189,7 @@ async fn dial(connector: &Connector, host: &str, port: u16) -> Result<Dialled, C
     tokio::time::timeout(LIMIT, connector.clone().call(uri)).await.unwrap()
 }
 
-/// What a refused dialler is told.
+/// Connects, expects a refusal, and returns its message.
 async fn refused(connector: &Connector, host: &str, port: u16) -> String {
     match dial(connector, host, port).await {
         Err(ConnectFailure::Untrusted(why)) => why,
@@ -198,7 +198,7 @@ async fn refused(connector: &Connector, host: &str, port: u16) -> String {
 }
 
 #[tokio::test]
-async fn both_sides_look_at_each_others_certificates() {
+async fn both_sides_verify_each_others_certificates() {
     let (one, two) = (files("one"), files("two"));
     let port = serve(Acceptor::new(one.good("server")).unwrap()).await;
     let client = |group| Connector::new(group, None).unwrap();
@@ -211,7 +211,7 @@ async fn both_sides_look_at_each_others_certificates() {
     assert_eq!(&heard, b"hello and more");
     dial(&good, "localhost", port).await.unwrap();
 
-    // What the dialler refuses.
+    // The client refuses the server's certificate.
     let group = Group { ca: Some(Source::File(two.path("ca.pem"))), ..one.good("client") };
     let why = refused(&client(group), "localhost", port).await;
     assert!(why.starts_with("the server's certificate is not signed by a CA in "), "{why}");
@@ -220,7 +220,7 @@ async fn both_sides_look_at_each_others_certificates() {
     let why = refused(&other_name, "localhost", port).await;
     assert!(why.contains("is not for other.example.org, but for localhost, 127.0.0.1"), "{why}");
 
-    // What the server refuses.
+    // The server refuses the client's certificate.
     let none = Group { identity: None, ..one.good("client") };
     let why = refused(&client(none), "localhost", port).await;
     assert!(why.contains("requires a client certificate"), "{why}");
@@ -232,7 +232,7 @@ async fn both_sides_look_at_each_others_certificates() {
     assert!(why.contains("refuses this side's certificate"), "{why}");
     assert!(why.ends_with("its extended key usage is serverAuth, and clientAuth is needed"), "{why}");
 
-    // No TLS on one side.
+    // One side doesn't use TLS.
     let mut plain = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     plain.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
     let mut heard = Vec::new();
@@ -242,7 +242,7 @@ async fn both_sides_look_at_each_others_certificates() {
     let plain_port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
-        // An empty SETTINGS frame, as HTTP/2 begins.
+        // Send an empty SETTINGS frame, as a plaintext HTTP/2 server would.
         stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]).await.unwrap();
         let _ = stream.read_to_end(&mut Vec::new()).await;
     });
@@ -265,7 +265,7 @@ fn the_bytes_of_a_key_are_not_shown() {
 }
 
 #[test]
-fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
+fn a_reload_adopts_valid_files_and_ignores_invalid_ones() {
     let (one, two) = (files("one"), files("two"));
     let group = one.good("node");
     let own = |material: &crate::material::Material| {
@@ -282,7 +282,7 @@ fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
     let second = now();
     assert_ne!(second, first);
 
-    // A new key without its certificate, a certificate that is over, a file that went.
+    // Try a new key without its certificate, an expired certificate, and a deleted file.
     let cert = |name: &str| one.path(name);
     let keep = fs::read(cert("node.key")).unwrap();
     let replace = |bytes: &[u8], path: &Path| fs::write(path, bytes).unwrap();
@@ -303,7 +303,7 @@ fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
     renewed.reload();
     let third = now();
     assert_ne!(third, second);
-    // The CAs are of the group, too: a file that is none changes nothing.
+    // The CA file is reloaded too, and an invalid one is ignored.
     replace(&keep, &cert("ca.pem"));
     renewed.reload();
     assert_eq!(now(), third);
@@ -313,7 +313,7 @@ fn what_is_new_and_good_is_taken_over_and_what_is_bad_is_not() {
 }
 
 #[tokio::test]
-async fn another_protocol_is_spoken_where_it_is_known_and_nowhere_else() {
+async fn an_extra_alpn_protocol_works_only_on_ports_that_enable_it() {
     let files = files("one");
     let (with, without) = (Acceptor::new(files.good("server")).unwrap(), Acceptor::new(files.good("server")).unwrap());
     let (with, without) = (serve(with.also(b"another")).await, serve(without).await);
@@ -326,12 +326,12 @@ async fn another_protocol_is_spoken_where_it_is_known_and_nowhere_else() {
     stream.read_exact(&mut heard).await.unwrap();
     assert_eq!(&heard, b"hello");
     dial_for(without).await.expect_err("nobody there speaks it");
-    // HTTP goes on as before beside it.
+    // HTTP/2 still works on the same port.
     dial(&connector, "127.0.0.1", with).await.unwrap();
 
     let stranger = Connector::new(Group { identity: None, ..files.good("stranger") }, None).unwrap();
     match stranger.dial(&format!("127.0.0.1:{with}"), b"another").await {
-        // In TLS 1.3 the server's answer says so.
+        // In TLS 1.3 the handshake succeeds, and the refusal arrives with the first read.
         Ok(mut stream) => drop(stream.read_exact(&mut heard).await.expect_err("it has no certificate")),
         Err(error) => drop(error),
     }

@@ -24,8 +24,9 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 thread_local! {
-    /// Set by a verifier, and taken by the task whose handshake it has ended. Both happen in one
-    /// turn of that task, so that no other handshake comes between them.
+    /// The last refused certificate. A verifier sets it, and the task whose handshake failed takes
+    /// it. Both happen within one poll of that task, so no other handshake on this thread can
+    /// interfere.
     static REFUSED: RefCell<Option<Refused>> = const { RefCell::new(None) };
 }
 

@@ -34,7 +34,8 @@ pub(crate) enum Side<'a> {
     Serving { ca: &'a str, lacks: Option<&'a str> },
 }
 
-/// Judges why a handshake of this thread has failed just now.
+/// Explains why a handshake failed. Call it right after the failure and on the same thread, because
+/// it takes the refused certificate from a thread-local.
 pub(crate) fn explain(error: &io::Error, side: Side<'_>) -> Why {
     let refused = verifiers::refused();
     match tls_error(error) {
@@ -114,7 +115,8 @@ fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
     })
 }
 
-/// Describes why a client refuses a server's certificate, as the rest of a sentence.
+/// Describes why a client refuses a server's certificate, worded to follow "the server's
+/// certificate".
 fn by_a_client(error: &CertificateError, host: &str, ca: &str, refused: Option<&Refused>) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {

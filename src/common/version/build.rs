@@ -22,7 +22,7 @@ fn main() {
 fn of_checkout() -> Option<String> {
     // Sources unpacked inside another repository must not report that repository's commit.
     git(&["ls-files", "--error-unmatch", "build.rs"])?;
-    // This file changes with each commit and each checkout.
+    // Rerun when HEAD's reflog changes, which it does with each commit and checkout.
     println!("cargo::rerun-if-changed={}", git(&["rev-parse", "--path-format=absolute", "--git-path", "logs/HEAD"])?);
     git(&["rev-parse", &format!("--short={DIGITS}"), "HEAD"])
 }

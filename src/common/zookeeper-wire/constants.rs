@@ -1,6 +1,6 @@
-//! The protocol's numbers.
+//! The numeric constants of ZooKeeper's protocol.
 
-/// Operations.
+/// Operation codes.
 pub mod op {
     pub const CLOSE_SESSION: i32 = -11;
     pub const ERROR: i32 = -1;
@@ -83,7 +83,7 @@ pub mod code {
     }
 }
 
-/// Request numbers with a fixed meaning.
+/// Reserved request ids (xids).
 pub mod xid {
     pub const EVENT: i32 = -1;
     pub const PING: i32 = -2;

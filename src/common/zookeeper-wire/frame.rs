@@ -38,7 +38,7 @@ pub fn peek_frame(received: &[u8], bytes_max: usize) -> Result<Option<&[u8]>, Ma
     Ok(rest.get(..length))
 }
 
-/// Like [`peek_frame`], but removes the frame from `received`.
+/// Like [`peek_frame`], but also removes the frame from `received`.
 pub fn take_frame(received: &mut BytesMut, bytes_max: usize) -> Result<Option<Bytes>, Malformed> {
     let Some(length) = peek_frame(received, bytes_max)?.map(<[u8]>::len) else { return Ok(None) };
     received.advance(4);
@@ -100,7 +100,7 @@ impl Field for bool {
     }
 }
 
-/// A flag at the end of a message, which older peers leave out.
+/// An optional flag at the end of a message. Older peers omit it.
 impl Field for Option<bool> {
     fn write(&self, out: &mut BytesMut) {
         if let Some(flag) = self {
@@ -165,7 +165,8 @@ impl Field for String {
     }
 }
 
-/// Null reads as empty. The vector grows with the items read, not with the count claimed.
+/// A null vector decodes as empty. Memory isn't reserved from the declared count, which the sender
+/// could inflate.
 impl<T: Field> Field for Vec<T> {
     fn write(&self, out: &mut BytesMut) {
         out.put_i32(self.len() as i32);

@@ -6,7 +6,7 @@ use crate::constants::{code, perms, xid};
 use crate::frame::{Field, Malformed, framed, put, read, write_slice};
 
 const PROTOCOL_VERSION: i32 = 0;
-/// The connection's state in every event that a server sends.
+/// The value of the connection state field in every event that a server sends.
 const CONNECTED: i32 = 3;
 
 /// Implements [`Field`] for a struct whose fields travel in the given order.
@@ -29,7 +29,7 @@ macro_rules! record {
 pub struct ConnectRequest {
     pub last_zxid: i64,
     pub timeout_ms: i32,
-    /// 0 asks for a new session.
+    /// The session to resume, or 0 to open a new one.
     pub session: i64,
     pub password: Bytes,
     /// Whether the client accepts a read-only server. Old clients leave it out.
@@ -38,7 +38,7 @@ pub struct ConnectRequest {
 record!(ConnectRequest: last_zxid, timeout_ms, session, password, read_only);
 
 impl ConnectRequest {
-    /// Appends the frame.
+    /// Appends the request to `out`, as one frame.
     pub fn encode(&self, out: &mut BytesMut) {
         framed(out, |out| put!(out, PROTOCOL_VERSION, self));
     }
@@ -62,7 +62,7 @@ pub struct ConnectResponse {
 record!(ConnectResponse: timeout_ms, session, password, read_only);
 
 impl ConnectResponse {
-    /// Appends the frame.
+    /// Appends the response to `out`, as one frame.
     pub fn encode(&self, out: &mut BytesMut) {
         framed(out, |out| put!(out, PROTOCOL_VERSION, self));
     }
@@ -108,7 +108,7 @@ impl Acl {
     }
 }
 
-/// One identity of a connection.
+/// An identity that a connection has authenticated as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Id {
     pub scheme: String,
@@ -131,7 +131,7 @@ impl Part {
 /// A watch's notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// One of [`event`](crate::event).
+    /// One of the constants in [`event`](crate::event).
     pub kind: i32,
     pub path: String,
 }

@@ -11,36 +11,36 @@ use crate::records::{Acl, Event, Id, Part, Stat};
 pub struct Reply {
     pub xid: i32,
     pub zxid: i64,
-    /// The error is one of [`code`].
+    /// The response, or an error code from [`code`].
     pub result: Result<Response, i32>,
 }
 
 /// The content of a successful reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// Answers every operation that returns nothing.
+    /// The response to every operation that returns nothing.
     Empty,
-    /// Answers `create` and `sync`.
+    /// The response to `create` and `sync`.
     Path(String),
-    /// Answers the other three creates.
+    /// The response to `create2`, `createContainer` and `createTTL`.
     Created(String, Stat),
-    /// Answers `exists`, `setData` and `setACL`.
+    /// The response to `exists`, `setData` and `setACL`.
     Stat(Stat),
-    /// Answers `getData`.
+    /// The response to `getData`.
     Data(Option<Bytes>, Stat),
-    /// Answers `getACL`.
+    /// The response to `getACL`.
     Acl(Vec<Acl>, Stat),
-    /// Answers `getChildren` with names, and `getEphemerals` with paths.
+    /// The response to `getChildren` (names) and `getEphemerals` (paths).
     Children(Vec<String>),
-    /// Answers `getChildren2`.
+    /// The response to `getChildren2`.
     Children2(Vec<String>, Stat),
-    /// Answers `getAllChildrenNumber`, and `addWatch` with 0.
+    /// The response to `getAllChildrenNumber`. `addWatch` also answers with a number, always 0.
     Number(i32),
-    /// Answers `whoAmI`.
+    /// The response to `whoAmI`.
     Ids(Vec<Id>),
-    /// Answers a step of a SASL login.
+    /// The response to one step of a SASL login.
     Token(Bytes),
-    /// Answers `multi`, even a failed one, and `multiRead`.
+    /// The response to `multi`, even a failed one, and to `multiRead`.
     Multi(Vec<OpResult>),
     /// A watch event, which answers no request.
     Event(Event),
@@ -51,7 +51,7 @@ pub enum Response {
 pub type OpResult = Result<(i32, Response), i32>;
 
 impl Reply {
-    /// Appends the frame.
+    /// Appends the reply to `out`, as one frame.
     pub fn encode(&self, out: &mut BytesMut) {
         framed(out, |out| match &self.result {
             Ok(response) => {
@@ -62,8 +62,8 @@ impl Reply {
         });
     }
 
-    /// Appends the frame of a failed SASL login. Java's client reads a token whatever the code is,
-    /// and reconnects for ever if there is none.
+    /// Appends the frame of a failed SASL login. The frame includes a null token, because Java's
+    /// client reads a token even after an error, and reconnects for ever if the field is missing.
     pub fn encode_sasl_failure(xid: i32, zxid: i64, out: &mut BytesMut) {
         framed(out, |out| put!(out, xid, zxid, code::AUTH_FAILED, None::<Bytes>));
     }

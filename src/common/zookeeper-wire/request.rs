@@ -16,12 +16,13 @@ pub struct Create {
     pub acl: Vec<Acl>,
     /// One of [`flags`].
     pub flags: i32,
-    /// Only `CREATE_TTL` sends it.
+    /// The node's TTL in milliseconds. Only `CREATE_TTL` sends it.
     pub ttl_ms: i64,
 }
 
 impl Create {
-    /// Describes a node with the open ACL. The reply will have its `Stat`.
+    /// Builds the arguments to create a node with the open ACL, using an operation that returns the
+    /// node's `Stat`.
     pub fn new(path: impl Into<String>, data: impl Into<Bytes>, flags: i32) -> Create {
         let op = match flags {
             flags::CONTAINER => op::CREATE_CONTAINER,
@@ -79,7 +80,7 @@ const IN_MULTI: &[i32] =
 const IN_MULTI_READ: &[i32] = &[op::GET_DATA, op::GET_CHILDREN];
 
 impl Request {
-    /// Returns the number of the operation, which decoding its reply needs.
+    /// Returns the request's operation code, which a client needs to decode the reply.
     pub fn op(&self) -> i32 {
         match self {
             Request::Create(Create { op, .. }) | Request::Unknown { op } => *op,
@@ -110,7 +111,7 @@ impl Request {
         }
     }
 
-    /// Appends the frame.
+    /// Appends the request to `out`, as one frame.
     pub fn encode(&self, xid: i32, out: &mut BytesMut) {
         framed(out, |out| {
             put!(out, xid, self.op());
@@ -118,8 +119,9 @@ impl Request {
         });
     }
 
-    /// Decodes the body of a frame into its xid and request. The outer error means that the header
-    /// is incomplete. After the inner one, a server can still reply to the xid.
+    /// Decodes the body of a frame into its xid and request. The outer `Result` fails if the header
+    /// is incomplete. The inner one fails if only the arguments are malformed, so that a server can
+    /// still send an error for the xid.
     pub fn decode(mut body: &[u8]) -> Result<(i32, Result<Request, Malformed>), Malformed> {
         let (xid, op) = (read(&mut body)?, read(&mut body)?);
         Ok((xid, Request::read_arguments(op, &mut body)))

@@ -1,4 +1,4 @@
-//! The error of all decoding.
+//! The error type of all decoders.
 
 /// The data is damaged, or was written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,6 +1,6 @@
 //! Fuzz targets: feed arbitrary bytes to the decoders for files and entries. The fuzzers
-//! (`scripts/fuzz`) call them, and so does the test that replays their findings. No input may cause
-//! a panic, and every decoded state must keep its invariants.
+//! (`scripts/fuzz`) call them, and so does the test that replays the inputs that they found. No
+//! input may cause a panic, and every decoded state must keep its invariants.
 
 use std::io;
 

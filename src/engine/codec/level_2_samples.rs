@@ -89,7 +89,7 @@ pub fn requests() -> Vec<Request> {
     requests
 }
 
-/// Replies and refusals.
+/// Returns a sample of each reply and refusal that level 2 added.
 pub fn results() -> Vec<Result<Reply, Refusal>> {
     let inner = TxnReply { succeeded: true, revision: 3, results: vec![OpReply::Put { key: "k".into(), prev: None }] };
     let outer = TxnReply { succeeded: false, revision: 3, results: vec![OpReply::Txn(inner)] };

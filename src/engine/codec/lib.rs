@@ -55,8 +55,8 @@ pub fn entry_to(entry: &Entry) -> Bytes {
 pub fn entry_from(bytes: &Bytes) -> Result<Entry, DecodeError> {
     let message =
         pb::Entry::decode(bytes.clone()).map_err(|error| DecodeError::Protobuf { what: "log entry", error })?;
-    // prost skips unknown fields silently, so detect them by length. Newer members would act on
-    // them, and this one would diverge.
+    // prost silently skips unknown fields, so detect them by comparing lengths. Ignoring such a
+    // field would make this member diverge from newer members, which act on it.
     if message.encoded_len() != bytes.len() {
         return Err(DecodeError::Missing("a field of a log entry"));
     }

@@ -126,7 +126,7 @@ fn key_from(message: &pb::KeyView) -> KeyVersion {
         session: session_from(message.session),
         wall_ms: message.wall_ms,
         claim: message.claim,
-        // Replies never contain tombstones.
+        // Replies never contain tombstones, so the message has no such field.
         deleted: false,
     }
 }

@@ -46,7 +46,7 @@ pub fn txn() -> Txn {
     Txn { compare, otherwise: then.iter().rev().cloned().collect(), then }
 }
 
-/// Commands of each kind.
+/// Returns a sample of each kind of command.
 pub fn commands() -> Vec<Command> {
     let (name, session) = (bytes("name"), SessionId(i64::MAX as u64));
     let mut commands = vec![
@@ -110,7 +110,7 @@ pub fn claim() -> ClaimView {
     }
 }
 
-/// Replies and refusals of each kind.
+/// Returns a sample of each kind of reply and refusal.
 pub fn results() -> Vec<Result<Reply, Refusal>> {
     let unbound = KeyVersion { session: None, ..key() };
     let results = vec![

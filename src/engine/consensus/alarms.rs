@@ -7,7 +7,8 @@ use std::time::SystemTime;
 pub struct Alarm {
     /// The kind of condition.
     pub kind: AlarmKind,
-    /// Names the members concerned, says whether writes may be lost, and gives the remedy.
+    /// A message for the operator: which members are affected, whether writes may be lost, and what
+    /// to do.
     pub message: String,
     /// When this member first noticed it.
     pub since: SystemTime,
@@ -19,13 +20,14 @@ pub enum AlarmKind {
     /// This member's state differs from the majority's, so it serves no requests and doesn't vote.
     Quarantined,
     /// This member's state differs from the leader's, and no majority decides between them. The
-    /// member refuses fresh reads, and keeps voting.
+    /// member refuses linearizable reads, and keeps voting.
     Differs,
     /// A follower has lost entries that it acknowledged to this leader.
     LogReverted,
     /// A member's address is used by another cluster of the same name.
     OtherInstance,
-    /// With an empty disk, this member's configuration could found a second cluster.
+    /// This member's configuration is unsafe: if it lost its disk, it could bootstrap a second
+    /// cluster.
     UnsafeFounding,
 }
 

@@ -46,29 +46,30 @@ pub trait Consensus: Send + Sync + 'static {
     /// See [`ForwardError`].
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError>;
 
-    /// Returns this member's current view of the leader. The member doesn't count itself as leader
-    /// while its disk is full or stalled, or no majority answers it.
+    /// Returns this member's current view of the leader. A Raft leader doesn't report itself as
+    /// leader while its disk is full or stalled, or while no majority answers it.
     fn leadership(&self) -> Leadership;
 
     /// Waits until the leadership differs from `seen`. Never returns if this member stops. Cancel
     /// safe.
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership;
 
-    /// Whether this member doesn't take part in raft: the cluster isn't founded, or the member lost
-    /// its disk.
+    /// Whether this member currently takes no part in Raft, because the cluster isn't bootstrapped
+    /// yet or the member lost its disk.
     fn is_apart(&self) -> bool {
         false
     }
 
-    /// Waits until this member takes part in raft, if that is likely to happen soon. Cancel safe.
+    /// Waits until this member takes part in Raft, if that is likely to happen soon. Cancel safe.
     ///
     /// # Errors
-    /// A sentence that says what the member waits for.
+    /// If the member won't take part soon. The message says what it is waiting for.
     async fn takes_part(&self) -> Result<(), String> {
         Ok(())
     }
 
-    /// Whether this member's state differs from the leader's. It then gets no read index.
+    /// Whether this member's state has diverged from the leader's. Such a member can't get a read
+    /// index.
     fn differs(&self) -> bool {
         false
     }
@@ -88,7 +89,8 @@ pub trait Membership: Consensus {
     /// The members, voters and learners.
     fn members(&self) -> Vec<Member>;
 
-    /// The initial members from this member's settings. With an empty disk it knows no others.
+    /// Returns the initial members from this member's configuration. A member with an empty disk
+    /// knows only these.
     fn founders(&self) -> Vec<Member>;
 
     /// The newest [feature level](ringfence_core::levels) that this member understands.
@@ -118,6 +120,7 @@ pub trait Membership: Consensus {
     /// See [`ForwardError`].
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError>;
 
-    /// The other member that was last heard as leader, and the time since.
+    /// Returns the last other member from which this one heard as leader, and how long ago that
+    /// was.
     fn leader_heard(&self) -> Option<(u64, Duration)>;
 }

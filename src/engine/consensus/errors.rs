@@ -1,6 +1,6 @@
 //! The errors of the consensus layer, grouped by how the caller can react.
 
-/// Why an entry may not have been applied.
+/// Why a proposal failed. Each variant says whether the entry may still be applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This node isn't the leader. The entry is certainly not in the log.
@@ -20,7 +20,7 @@ pub enum ProposeError {
 /// Why there is no read index.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {
-    /// This node doesn't lead.
+    /// This node isn't the leader.
     #[error("this node doesn't lead")]
     NotLeader {
         /// The leader, if it is known.
@@ -53,7 +53,7 @@ pub enum ForwardError {
 }
 
 impl ForwardError {
-    /// Returns the cause alone, without its consequence for the request.
+    /// Returns only the cause of the error, without saying whether the request took effect.
     pub fn reason(&self) -> String {
         match self {
             Self::NotLeader { .. } => self.to_string(),
@@ -65,7 +65,7 @@ impl ForwardError {
 /// Why a membership change or leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// This node doesn't lead. Nothing was done.
+    /// This node isn't the leader. Nothing was changed.
     #[error("this node doesn't lead")]
     NotLeader {
         /// The leader, if it is known.
@@ -118,8 +118,7 @@ pub enum AdminError {
     /// Only voters can lead.
     #[error("node {0} is not a voter")]
     NotAVoter(u64),
-    /// None of the candidates, of which there was at least one, can take over leadership. Nothing
-    /// was changed.
+    /// There are other voters, but none of them can take over leadership. Nothing was changed.
     #[error("{}", .0.iter().map(Ineligible::to_string).collect::<Vec<_>>().join("; "))]
     CannotLead(Vec<Ineligible>),
     /// Another change is under way. Nothing was done.
@@ -149,19 +148,19 @@ pub struct Ineligible {
 /// Why a voter can't take leadership over now.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Ineligibility {
-    /// It doesn't answer.
+    /// The voter doesn't answer.
     #[error("it can't be reached: {0}")]
     Unreachable(String),
-    /// It doesn't catch up in time, and would lose the election.
+    /// The voter didn't catch up in time, and would lose the election.
     #[error("it lacks {behind} entries of the log")]
     Lags {
-        /// Entries that it lacks.
+        /// The number of log entries that the voter lacks.
         behind: u64,
     },
-    /// Its disk is full.
+    /// The voter's disk is full.
     #[error("its disk is full")]
     DiskFull,
-    /// Its disk stalls.
+    /// The voter's disk is stalled, or was a moment ago.
     #[error("its disk stalls, or did a moment ago")]
     DiskStalls,
 }

@@ -20,14 +20,14 @@ pub trait Forwards: Send + Sync + 'static {
         traces: Vec<String>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError>;
 
-    /// A quorum-confirmed read index.
+    /// Returns a read index that a quorum has confirmed.
     ///
     /// # Errors
-    /// As [`crate::Consensus::read_index`].
+    /// The same as for [`crate::Consensus::read_index`].
     async fn read_index(&self) -> Result<u64, ReadIndexError>;
 
-    /// Returns this member's status. Members exchange this public message, so that nothing is lost
-    /// between versions, and `Cluster.Status` returns it unchanged.
+    /// Returns this member's status, as the public API's message. `Cluster.Status` passes it on
+    /// unchanged, so nothing is lost in a conversion between versions.
     async fn status(&self) -> v1::MemberStatus;
 
     /// Receives another member's statistics for the operators' page, and returns this member's.
@@ -35,6 +35,6 @@ pub trait Forwards: Send + Sync + 'static {
         Report::default()
     }
 
-    /// Notes that the leader of `term` has begun to hand over.
+    /// Notifies the service that the leader of `term` has begun to transfer its leadership.
     fn handover_began(&self, _term: u64) {}
 }

@@ -6,13 +6,13 @@ use ringfence_core::{Refusal, Reply};
 
 use crate::Alarm;
 
-/// The message of a member that was removed from its cluster.
+/// The error message that a member gives after it was removed from its cluster.
 pub const REMOVED: &str = "this member was removed from its cluster: stop it, and take it out of clients' endpoints";
 
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
-    /// Its node id.
+    /// The member's node id.
     pub id: u64,
     /// `host:port` for clients.
     pub client_address: String,
@@ -27,10 +27,10 @@ pub struct Member {
 pub struct Leadership {
     /// Raft's term.
     pub term: u64,
-    /// The leader's node id, if requests can go there. A leader doesn't count once it has been
-    /// silent, or without a majority, for the longest election timeout.
+    /// The leader's node id, if requests can be sent to it. It becomes `None` once the leader has
+    /// been silent, or without a majority, for the maximum election timeout.
     pub leader: Option<u64>,
-    /// This node leads, and a quorum has confirmed that by electing it.
+    /// Whether this node is the elected leader.
     pub is_me: bool,
     /// This node has no leader, and no election is about to give it one. Requests should fail at
     /// once, so that clients try another member.
@@ -44,7 +44,7 @@ pub struct NodeStatus {
     pub id: u64,
     /// Raft's term.
     pub term: u64,
-    /// As [`Leadership::leader`].
+    /// The leader's node id; see [`Leadership::leader`].
     pub leader: Option<u64>,
     /// Index of the last log entry on disk.
     pub last_log: u64,
@@ -58,14 +58,14 @@ pub struct NodeStatus {
     pub snapshot: u64,
     /// Bytes on disk, of log and snapshots.
     pub disk_bytes: u64,
-    /// Bytes free on the disk, for this node's user.
+    /// Free disk space in bytes, as available to the server's OS user.
     pub disk_free_bytes: u64,
     /// Free disk space is below the reserve, so this node accepts no more entries and doesn't lead.
     pub disk_full: bool,
-    /// The disk stalls, or did a moment ago: this node doesn't stand for election.
+    /// Whether the disk is stalled, or was a moment ago. The node then doesn't stand for election.
     pub disk_stalled: bool,
-    /// A sentence that says why this node doesn't take part yet: the cluster isn't founded, or the
-    /// node lost its disk and must catch up first.
+    /// A message that says why this node takes no part in Raft yet: the cluster isn't bootstrapped,
+    /// or the node lost its disk and must catch up first.
     pub waits_for: Option<String>,
     /// On the leader: how many entries of its log each other member lacks, by node id.
     pub lags: BTreeMap<u64, u64>,
@@ -80,7 +80,7 @@ pub struct NodeStatus {
 /// A proposed entry that was committed, and applied on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
-    /// Its index in the log.
+    /// The entry's index in the log.
     pub index: u64,
     /// The term in which it was proposed.
     pub term: u64,
@@ -120,7 +120,7 @@ pub enum Admin {
 /// The result of a completed admin request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdminDone {
-    /// After a leadership transfer, the new leader as the old one saw it. `None` after other
-    /// changes, and from an older member.
+    /// After a leadership transfer, the new leader as the old leader saw it. `None` after other
+    /// changes, and if an older version answered.
     pub leader: Option<u64>,
 }

@@ -1,6 +1,8 @@
-//! Decides whether a request may run now, regardless of its command. The retry table doesn't store
-//! these refusals, so the caller may repeat the request with the same sequence number. A request
-//! that already ran still gets its first reply, or its caller would think that it never ran.
+//! Decides whether a request may run now, regardless of its command.
+//!
+//! The retry table doesn't store these refusals, so the caller may repeat the request with the same
+//! sequence number. A retry of a request that already ran gets its original reply instead of such a
+//! refusal. Otherwise the caller would conclude that the request never ran.
 
 use crate::command::{Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
 use crate::refusal::Refusal;
@@ -62,8 +64,8 @@ impl State {
     }
 }
 
-/// Finds the first matching session among those that a request acts for. Renewals don't count:
-/// members make them for all of their connections together.
+/// Finds the first matching session among those that a request acts for. Renewals are skipped,
+/// because a member batches the renewals of all its connections into one request.
 pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> bool) -> Option<SessionId> {
     let own = request.id.map(|id| id.session).filter(matches);
     own.or_else(|| match &request.command {

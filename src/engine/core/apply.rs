@@ -36,7 +36,8 @@ impl Step<'_> {
         self.outcome.replies.push(reply);
     }
 
-    /// Runs a numbered request, or returns the first reply if it is a retry.
+    /// Runs a request that has a sequence number. If it is a retry, returns the original reply
+    /// instead.
     fn run_once(&mut self, id: RequestId, request: &Request) -> Result<Reply, Refusal> {
         let hash = hash::command(&request.command);
         let session = self.state.sessions.alive(id.session, self.state.clock_ms)?;
@@ -54,7 +55,7 @@ impl Step<'_> {
         }
         self.state.admit(request)?;
         let result = self.command(request);
-        // The command may have closed the session.
+        // Cache the reply for retries, unless the command has just closed the session.
         let first = FirstReply { command: hash, result: Arc::new(result.clone()) };
         let bytes_max = limits::at(self.state.level).retry_bytes_max;
         let remembered = self.state.sessions.retries(id.session, |retries| {
@@ -102,8 +103,8 @@ impl Step<'_> {
             self.state.level = level;
             self.digest.tag(tag::LEVEL).number(u64::from(level));
             self.outcome.level = Some(level);
-            // Advance past revision 0: clients of other protocols read it as "now", and would miss
-            // the first write.
+            // Advance past revision 0. Clients of other protocols take 0 to mean "the current
+            // revision", and would miss the first write.
             if level >= LEVEL_ETCD && self.state.keyspace.revision == 0 {
                 self.advance_revision(1);
             }
@@ -111,7 +112,7 @@ impl Step<'_> {
         Reply::LevelRaised { level: self.state.level }
     }
 
-    /// Sets the cluster's instance id. The first one in the log wins.
+    /// Sets the cluster's instance id unless it already has one, and raises the level accordingly.
     fn set_instance(&mut self, instance: u64) -> Reply {
         if self.state.instance == 0 {
             self.state.instance = instance;

@@ -35,7 +35,7 @@ const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 /// The reason why a revision jump is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJump {
-    /// A jump of 0 would issue revisions, and thus tokens, a second time.
+    /// The jump is 0, which would issue revisions, and thus tokens, a second time.
     #[error("the revision must jump by 1 at least")]
     Zero,
     /// The jump would leave too few revisions for later writes.
@@ -53,8 +53,9 @@ impl State {
     /// level 2, which has the same file format as level 1. A backup names this level, so that older
     /// versions can read it. A restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
-        // Level 3 can't decode `ContainerMs`, address longer keys, or write larger data. A plain
-        // leaf has no record, so check the keys too.
+        // The backup needs level 4 if a node has something that level 3 can't handle: a
+        // `ContainerMs` lifetime, a longer key or larger data. Plain leaf nodes have no record, so
+        // scan the keys too.
         let data_bytes_max = limits::at(LEVEL_TREE).node_data_bytes_max;
         let mut keys = self.keyspace.scan(&below(ROOT_KEY)).chain(self.keyspace.get(ROOT_KEY));
         if keys.any(|version| version.key().len() > KEY_BYTES_MAX || version.value().len() > data_bytes_max)

@@ -17,7 +17,7 @@ pub(crate) fn name_above(keys: &Interval) -> Option<&[u8]> {
     (*keys == below(name)).then_some(name)
 }
 
-/// The key of a claim.
+/// Builds a claim's key: `<name>/<session>`, followed by `-<suffix>` if there is a suffix.
 pub(crate) fn claim_key(name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
     let mut key = BytesMut::with_capacity(name.len() + suffix.len() + 18);
     key.put_slice(name);

@@ -24,7 +24,7 @@ use crate::step::Step;
 /// The lowest session id that has sixteen hex digits without leading zeros.
 const FULL_LENGTH: u64 = 1 << 60;
 
-/// Digest tags, in addition to those of [`Step`] itself.
+/// Tags for the running hash, in addition to those of [`Step`] itself.
 mod tag {
     pub const JOIN: u8 = 30;
     pub const ATTEMPT: u8 = 31;
@@ -61,8 +61,9 @@ impl Step<'_> {
             let (in_front, queued) = queue.iter().next().unwrap_or((token, queued));
             return Err(Refusal::LockHeld { owner: queued.session, token: in_front });
         }
-        // Ignore the attempt number of a delayed request. Otherwise its withdrawal would remove a
-        // claim that the client has since requested through another member.
+        // Record only a newer attempt number. If a delayed request could restore its older number,
+        // withdrawing that attempt would remove a claim that the client has since requested through
+        // another member.
         if claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN {
             self.state.queues.set_attempt(&claim.name, token, claim.attempt);
             self.digest.tag(tag::ATTEMPT).number(token).number(claim.attempt);
@@ -115,7 +116,8 @@ impl Step<'_> {
         self.digest.tag(tag::JOIN).number(token).mode(queued.mode).number(queued.attempt);
         let state = &mut *self.state;
         if state.queues.get(name).is_none() {
-            // The scan also finds the new claim's own key, so take two.
+            // Check whether any other key exists under the name. The scan also finds the new
+            // claim's own key, so look at two keys.
             let is_mixed = state.keyspace.scan(&below(name)).take(2).any(|version| version.key() != &queued.key[..]);
             state.queues.join(name, token, queued);
             state.queues.set_mixed(name, is_mixed);
@@ -124,8 +126,8 @@ impl Step<'_> {
         }
     }
 
-    /// Turns a key that was just put into a claim. Returns its queue's name, which the caller must
-    /// settle.
+    /// Turns a key that was just put into a claim. Returns its queue's name, on which the caller
+    /// must then call `settle`.
     pub fn join_by_put(&mut self, key: &Bytes, session: SessionId, token: Token) -> Option<Bytes> {
         let (name, _) = split_claim_key(key)?;
         let name = key.slice(..name.len());
@@ -262,7 +264,7 @@ impl State {
         Some((Bytes::copy_from_slice(name), version.create_revision()))
     }
 
-    /// A claim as readers see it.
+    /// Builds the view of a claim that replies and queries return.
     pub(crate) fn claim_view(&self, name: &[u8], token: Token) -> Option<ClaimView> {
         let queue = self.queues.get(name)?;
         let queued = queue.get(token)?;

@@ -15,8 +15,8 @@ pub use crate::selection::Span;
 /// One log entry: a timestamp, and requests that are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Entry {
-    /// The state's clock as the leader read it, in milliseconds. The clock advances to this value,
-    /// but never goes back.
+    /// The leader's reading of the state's logical clock, in milliseconds. Applying the entry
+    /// advances the clock to this value, but never moves it back.
     pub clock_ms: u64,
     /// The leader's wall clock in milliseconds since 1970. For display only; no decision depends on
     /// it.
@@ -47,7 +47,7 @@ impl From<Command> for Request {
     }
 }
 
-/// A write's number within its session.
+/// Identifies a write by its session and sequence number, so that retries can be recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestId {
     /// The session that sends the write.
@@ -80,10 +80,10 @@ pub enum Command {
     AttachSession {
         /// The session.
         id: SessionId,
-        /// Hash of its password.
+        /// The hash of the session's password.
         password: Bytes,
-        /// The new connection's id, which its member draws at random. Requests over an older
-        /// connection are refused from now on.
+        /// The new connection's id, which the member that accepted it chooses at random. Requests
+        /// over an older connection are refused from now on.
         connection: u64,
     },
     /// End a session, and delete its keys and claims in one revision.
@@ -131,8 +131,8 @@ pub enum Command {
         /// The new value.
         value: Bytes,
     },
-    /// Create an empty revision: the next one, or a later one so that future revisions exceed
-    /// another cluster's.
+    /// Advance the revision without changing a key: by one, or to a given number, for example so
+    /// that future revisions exceed another cluster's.
     AdvanceRevision {
         /// The new revision; 0 for the next one. Does nothing if the state has already reached it.
         to: Revision,
@@ -161,13 +161,13 @@ pub struct OpenSession {
     pub ttl_ms: u64,
     /// A description of the client, for display.
     pub owner: String,
-    /// The principal that opens it; empty if anonymous.
+    /// The principal that opens the session; empty if anonymous.
     pub principal: String,
     /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
     /// The password's hash, for an [attached](SessionKind::Attached) session.
     pub password: Bytes,
-    /// The connection that opens it, for an attached session.
+    /// For an attached session, the connection that opens it; otherwise 0.
     pub connection: u64,
 }
 
@@ -210,7 +210,7 @@ pub enum Which {
     Attempt {
         /// The claim's suffix.
         suffix: Bytes,
-        /// As in [`Claim::attempt`].
+        /// The attempt to withdraw; see [`Claim::attempt`].
         attempt: u64,
     },
 }
@@ -231,11 +231,12 @@ pub struct Claim {
     pub mode: Mode,
     /// A value that readers see with the claim.
     pub value: Bytes,
-    /// The client's attempt number. A repeated claim with a greater number replaces it. A smaller
-    /// number comes from a delayed request, and is ignored. Numbers from [`ATTEMPT_DRAWN`] up are
-    /// unordered, and always replace it.
+    /// Numbers the client's attempts to make this claim. If the claim already exists, a greater
+    /// number replaces the stored one, and a smaller one is ignored as coming from a delayed
+    /// request. Numbers from [`ATTEMPT_DRAWN`] up are random, and always replace the stored one.
     pub attempt: u64,
-    /// Refuse with [`crate::Refusal::LockHeld`] instead of waiting, leaving nothing behind.
+    /// If the lock isn't free, refuse with [`crate::Refusal::LockHeld`] instead of joining the
+    /// queue.
     pub only_if_free: bool,
 }
 
@@ -309,8 +310,8 @@ pub enum Relation {
     Greater,
 }
 
-/// The field to compare, with the operand. An absent key's numbers are 0. Its value is unequal to
-/// every operand, but neither less nor greater.
+/// The field to compare, with the operand. For an absent key, all numeric fields are 0, and a
+/// comparison of its value holds only for `NotEqual`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The key's value.
@@ -377,7 +378,7 @@ pub struct Put {
     pub value: Bytes,
     /// Bind the key to this session.
     pub session: Option<SessionId>,
-    /// Append twenty decimal digits of a counter that never goes back.
+    /// Append a counter to the key, as twenty decimal digits. The counter never goes back.
     pub sequential: bool,
     /// Return the previous version in the reply.
     pub prev: bool,
@@ -385,7 +386,7 @@ pub struct Put {
     pub keep_value: bool,
     /// The key must exist, and keeps its session; `session` must be absent.
     pub keep_session: bool,
-    /// Whether the key may be a claim.
+    /// Whether the put may change or create a claim.
     pub claim: PutClaim,
     /// Recreate the key, as if it had just been deleted: its create revision is the put's, and its
     /// version is 1.

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //!
-//! - Each end is in both maps.
+//! - Each end is in both indexes: by key and by time.
 //! - Only a live key without a session has an end. An expired key lives until an entry deletes it.
 
 use bytes::Bytes;

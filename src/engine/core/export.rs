@@ -21,7 +21,8 @@ impl State {
         KeysByRevision(keys)
     }
 
-    /// Returns a copy without keys and instance id. Use it only for its [records](State::records).
+    /// Returns a copy of the state without its keys and instance id. The copy breaks the
+    /// invariants, so use it only to get its [records](State::records).
     #[must_use]
     pub fn without_keys(&self) -> Self {
         Self { keyspace: Keyspace::at(self.keyspace.revision, self.keyspace.compacted), instance: 0, ..self.clone() }
@@ -29,7 +30,8 @@ impl State {
 }
 
 impl Claim {
-    /// Returns the claim's key: the stored one, or else the standard one.
+    /// Returns the claim's key: the key in the record if it has one, or else the default built from
+    /// name, session and suffix.
     pub fn own_key(&self) -> Bytes {
         if self.key.is_empty() { claim_key(&self.name, self.session, &self.suffix) } else { self.key.clone() }
     }

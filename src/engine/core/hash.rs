@@ -57,9 +57,9 @@ impl Digest {
         }
     }
 
-    /// Marks the start of fields that older versions lacked. Add it only if they differ from their
-    /// defaults, so that a request hashed before an upgrade still matches after it. No length or
-    /// tag begins with these bytes.
+    /// Adds a marker before fields that older versions lacked. Add the marker and the fields only
+    /// if the fields differ from their defaults, so that a request has the same hash before and
+    /// after an upgrade. The marker can't be confused with a length or a tag.
     pub fn more(&mut self) -> &mut Self {
         self.number(u64::MAX)
     }

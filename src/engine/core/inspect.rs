@@ -119,7 +119,7 @@ impl<'a> SessionRef<'a> {
         self.session.kind
     }
 
-    /// The connection that was attached last; 0 for a session of another kind.
+    /// The connection that was last attached to the session; 0 if it isn't an attached session.
     pub fn connection(self) -> u64 {
         self.session.connection
     }

@@ -49,8 +49,8 @@ pub const fn file_format(level: u32) -> u32 {
 }
 
 impl Request {
-    /// Returns the lowest feature level at which this request may be proposed. Older members can't
-    /// decode it.
+    /// Returns the lowest feature level at which this request may be proposed. Members that only
+    /// support a lower level can't decode it.
     pub fn level(&self) -> u32 {
         let level = command_level(&self.command);
         level.max(etcd_level_if(self.by.is_some() || self.connection != 0))
@@ -81,8 +81,8 @@ fn command_level(command: &Command) -> u32 {
         | Command::ForceRelease { .. }
         | Command::Proclaim { .. }
         | Command::RaiseLevel { .. }
-        // An older member decodes `SetInstance` as a level that it doesn't support, and reports
-        // that.
+        // `SetInstance` needs no level: an older member decodes it as a raise to a level that it
+        // doesn't support, and reports that.
         | Command::SetInstance { .. } => 0,
     }
 }

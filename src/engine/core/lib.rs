@@ -2,9 +2,10 @@
 //!
 //! Raft delivers the same entries in the same order to every replica. This crate defines what they
 //! mean. Its main type, [`State`], has two entry points: [`State::apply`] applies an entry and
-//! returns the outcome, and [`State::read`] answers a query. Searches borrow through [`inspect`].
-//! The crate uses no clock, file, network, randomness or thread, and nothing whose order differs
-//! from process to process: the same entries give the same state, outcomes and running hash.
+//! returns the outcome, and [`State::read`] answers a query. Large scans use the borrowed views in
+//! [`inspect`]. The crate uses no clock, file, network, randomness or thread, and nothing whose
+//! order differs from process to process: the same entries give the same state, outcomes and
+//! running hash.
 //!
 //! Terms:
 //!
@@ -42,9 +43,9 @@
 //! lists its invariants at the top, and [`State::verify_invariants`] checks all of them.
 //!
 //! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
-//! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`, `lifecycle`,
-//! [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`, `restore`, [`backup`],
-//! [`spill`]. The scripts in `testscripts/` show the behaviour by example.
+//! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`,
+//! `lifecycle`, [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`,
+//! `restore`, [`backup`], [`spill`]. The scripts in `testscripts/` show the behaviour by example.
 
 pub mod access;
 mod admission;

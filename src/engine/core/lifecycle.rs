@@ -13,7 +13,7 @@ use crate::retry::Retries;
 use crate::sessions::Session;
 use crate::step::Step;
 
-/// Tags that identify the parts of the digest, in addition to those of [`Step`] itself.
+/// Tags for the running hash, in addition to those of [`Step`] itself.
 mod tag {
     pub const CLOSED: u8 = 72;
     pub const OPEN: u8 = 20;
@@ -25,8 +25,8 @@ mod tag {
 
 impl Step<'_> {
     /// Opens a session. If a live session has this id and the same parameters, the request is a
-    /// retry. A retry renews the session, since the client counts from when it sent its last
-    /// attempt.
+    /// retry. A retry renews the session, because the client counts the TTL from when it sent its
+    /// last attempt.
     pub fn open_session(&mut self, opened: &OpenSession) -> Result<Reply, Refusal> {
         let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, connection } = *opened;
         let clock_ms = self.state.clock_ms;
@@ -95,7 +95,8 @@ impl Step<'_> {
         Some(ttl_ms)
     }
 
-    /// Closes a session, even an expired one that isn't removed yet: the caller sees no difference.
+    /// Closes a session. It also succeeds for a session that has expired but wasn't removed yet,
+    /// since the result is the same for the caller.
     pub fn close_session(&mut self, id: SessionId) -> Result<Reply, Refusal> {
         if self.state.sessions.get(id).is_none() {
             return Err(Refusal::SessionUnknown(id));

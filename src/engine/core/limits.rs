@@ -48,7 +48,7 @@ pub const CLAIM_VALUE_BYTES_MAX: usize = 64 * 1024;
 pub const PERMITS_MAX: u32 = 1 << 20;
 /// Maximum number of names with explicitly set permits. The settings persist without claims.
 pub const PERMITS_SET_MAX: usize = 100_000;
-/// Shortest TTL: below it a single election would cost sessions their lease.
+/// Minimum session TTL. With a shorter one, a single leader election could make sessions expire.
 pub const TTL_MS_MIN: u64 = 500;
 /// Longest TTL, a day. A longer lease says nothing about whether its client is alive.
 pub const TTL_MS_MAX: u64 = 86_400_000;
@@ -68,8 +68,8 @@ pub const USER_ROLES_MAX: usize = 64;
 pub const RULES_PER_ROLE_MAX: usize = 1000;
 /// Maximum number of sessions: about 1 GiB of state with a few keys each.
 pub const SESSIONS_MAX: usize = 1_000_000;
-/// The highest revision that `AdvanceRevision` may request. It leaves as many revisions again for
-/// later changes.
+/// The highest revision that `AdvanceRevision` may request. It is half of the largest revision,
+/// which leaves the other half for later changes.
 pub const REVISION_ADVANCE_MAX: u64 = 1 << 62;
 /// Maximum number of sessions in one renewal.
 pub const RENEWALS_MAX: usize = 100_000;
@@ -88,7 +88,7 @@ pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
 /// Replies up to this size are never evicted: a full table of them fits in [`RETRY_BYTES_MAX`]
 /// beside one large value.
 pub const RETRY_REPLY_BYTES_SMALL: usize = 4 * 1024;
-/// Maximum bytes of a node's path. Its key is two bytes longer.
+/// Maximum bytes of a node's path. The node's key is two bytes longer, because of the prefix `zk`.
 pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
 /// Maximum number of operations in one tree command. Bounds the time of one `apply`.
 pub const TREE_OPS_MAX: usize = 10_000;
@@ -97,15 +97,17 @@ pub const TREE_OPS_MAX: usize = 10_000;
 pub const ACL_ENTRIES_MAX: usize = 256;
 /// Maximum bytes of an id in an ACL, from level 4 on: enough for a certificate's whole subject.
 pub const ACL_ID_BYTES_MAX: usize = 1024;
-/// Maximum bytes of a key that names a node or bounds a range of nodes, from level 4 on. Dubbo
-/// lists all methods of a service in one node's name.
+/// Maximum bytes of a key that names a node or bounds a range of nodes, from level 4 on. It is this
+/// large because Dubbo lists all methods of a service in one node's name.
 const NODE_KEY_BYTES_MAX: usize = 64 << 10;
-/// From level 4 on, a key that expires or ends with an attached session counts once more against
-/// [`DELETE_KEYS_MAX`] for each multiple of this length. Long keys take longer to delete.
+/// From level 4 on, long keys weigh more against [`DELETE_KEYS_MAX`], because they take longer to
+/// delete: a key counts once, plus once for each multiple of this length. This applies to keys that
+/// expire, or end with an attached session.
 pub const DELETE_KEY_BYTES: usize = 512;
 /// Maximum number of identities of one caller of the tree.
 pub const IDENTITIES_MAX: usize = 32;
-/// How long a container outlives its last child. ZooKeeper looks for empty ones once a minute.
+/// How long a container outlives its last child. This matches ZooKeeper, which deletes empty
+/// containers once a minute.
 pub const CONTAINER_END_MS: u64 = 60_000;
 /// Maximum bytes of the reason for a forced release: a few sentences.
 pub const REASON_BYTES_MAX: usize = 1024;
@@ -117,7 +119,7 @@ pub struct LevelLimits {
     pub value_bytes_max: usize,
     /// See [`TTL_MS_MAX`].
     pub ttl_ms_max: u64,
-    /// See [`RETRY_BYTES_MAX`]: a value, and half a mebibyte.
+    /// The largest value plus 512 KiB; see [`RETRY_BYTES_MAX`].
     pub retry_bytes_max: usize,
     /// See [`PATH_BYTES_MAX`].
     pub path_bytes_max: usize,
@@ -159,8 +161,8 @@ pub const fn at(level: u32) -> LevelLimits {
         limits.node_data_bytes_max = limits.value_bytes_max;
     }
     if level >= LEVEL_LARGE_TREE {
-        // A key is two bytes longer than its path, and the next page's start key one byte longer
-        // still.
+        // Reserve three bytes: two for the key's prefix `zk`, and one because the start key of the
+        // next page is one byte longer than the last key.
         limits.path_bytes_max = NODE_KEY_BYTES_MAX - 3;
         limits.node_data_bytes_max = RANGE_BYTES_MAX - 2 * NODE_KEY_BYTES_MAX;
         // This is more operations than fit into ZooKeeper's default request size of 1 MiB.

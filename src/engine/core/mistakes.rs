@@ -30,17 +30,19 @@ pub(crate) fn in_some_order(keys: OrdSet<Bytes>) -> Vec<Bytes> {
     keys.into_iter().collect()
 }
 
-/// Whether a read of a queue from its end overlooks this claim.
+/// Planted bug: whether a descending read of a queue skips this claim, because it is an owner.
 pub(crate) fn is_missed(range: &Range, queue: &Queue, token: Token) -> bool {
     on(Bug::PredecessorMissed) && range.descending && queue.is_owner(token)
 }
 
-/// Whether the oldest revision counts as compacted. The newest is always readable.
+/// Planted bug: whether a read at the oldest retained revision is refused as compacted. The newest
+/// revision always stays readable.
 pub(crate) fn refuses_oldest(keyspace: &Keyspace) -> bool {
     on(Bug::OldestRevisionRefused) && keyspace.compacted < keyspace.revision
 }
 
-/// Whether a snapshot left out the versions that only this revision needs.
+/// Planted bug: whether the versions of this revision count as missing, because it is the oldest
+/// revision of the snapshot that was loaded.
 pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
     on(Bug::OldestVersionMissing) && keyspace.restored_oldest == Some(revision)
 }

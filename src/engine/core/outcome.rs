@@ -18,8 +18,8 @@ pub struct Outcome {
     pub replies: Vec<Result<Reply, Refusal>>,
     /// The revisions that the entry created, oldest first.
     pub changes: Vec<Arc<Change>>,
-    /// The changed nodes with their ACLs. A node is left out if its old, new and parent ACLs are
-    /// all open.
+    /// The tree nodes that changed, with their ACLs. A node is left out if its old, new and parent
+    /// ACLs all allow everything.
     pub nodes: Vec<NodeChange>,
     /// The newest revision after the entry. It may be greater than the last change's revision.
     pub revision: Revision,
@@ -35,14 +35,15 @@ pub struct Outcome {
     pub expired: Vec<SessionId>,
     /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
-    /// If the entry compacted history: the compacted revision and its deletions. Its puts can still
-    /// be read.
+    /// If the entry compacted history: the compacted revision, with its deletion events. Its put
+    /// events aren't included, because they can still be read from the state.
     pub compacted: Option<Arc<Change>>,
 }
 
 impl Outcome {
-    /// Counts the callers that this entry unblocks: one per granted claim, and one per reply other
-    /// than to a claim, whose caller may still have to wait.
+    /// Counts the callers that this entry unblocks: one for each granted claim, and one for each
+    /// reply. Replies to claims don't count, because their callers may still have to wait for the
+    /// grant.
     pub fn unblocked_callers(&self) -> usize {
         let answered = self.replies.iter().filter(|reply| !matches!(reply, Ok(Reply::Claimed(_))));
         answered.count() + self.granted.len()
@@ -62,7 +63,7 @@ pub struct Grant {
     pub token: Token,
 }
 
-/// Facts about an ended claim that the state no longer has.
+/// Details of a claim that has ended, which can no longer be read from the state.
 #[derive(Clone, Debug)]
 pub struct Tenure {
     /// The description of the claim's session.
@@ -86,7 +87,7 @@ pub enum Reply {
     SessionOpened {
         /// The session.
         id: SessionId,
-        /// Its TTL.
+        /// The session's TTL.
         ttl_ms: u64,
     },
     /// The reply to [`crate::Command::RenewSessions`]: for each id, in order, its TTL in
@@ -135,7 +136,8 @@ pub enum Reply {
 pub struct TxnReply {
     /// Whether all comparisons held.
     pub succeeded: bool,
-    /// The state's revision after the transaction: the one it made, if it changed anything.
+    /// The state's revision after the transaction. If the transaction changed anything, this is the
+    /// revision that it created.
     pub revision: Revision,
     /// One result for each executed operation.
     pub results: Vec<OpReply>,
@@ -148,7 +150,7 @@ pub enum OpReply {
     Put {
         /// The key that was written.
         key: Bytes,
-        /// The version replaced, if asked for.
+        /// The replaced version, if the put asked for it.
         prev: Option<KeyVersion>,
     },
     /// The reply to [`crate::Op::Delete`].
@@ -183,13 +185,13 @@ pub struct ClaimView {
     pub mode: Mode,
     /// Whether the claim has been granted.
     pub owner: bool,
-    /// Its value.
+    /// The claim's value.
     pub value: Bytes,
     /// The leader's wall clock when the claim was made.
     pub claimed_wall_ms: u64,
     /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
-    /// Revision of its last change.
+    /// The revision of the claim's last change.
     pub mod_revision: Revision,
 }
 
@@ -202,8 +204,8 @@ pub struct Change {
     pub events: Vec<Event>,
 }
 
-/// A change to one key. It is cheap to create and clone, since most events have no watcher: it
-/// holds the versions in the state's form, and unpacks them on demand.
+/// A change to one key. Most events have no watcher, so an event is made cheap to create and clone:
+/// it shares the state's packed versions, and unpacks them only on demand.
 #[derive(Clone, Debug)]
 pub struct Event {
     pub(crate) version: PackedVersion,

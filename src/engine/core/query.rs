@@ -48,8 +48,9 @@ impl Range {
 #[derive(Clone, Debug)]
 pub struct WholeRange(pub Range);
 
-/// Reads one page of a [`Range`]. `count` is the page's length, plus one if more entries follow. So
-/// the cost depends only on the page, not on the rest of the range.
+/// Reads one page of a [`Range`]. The answer's `count` isn't the range's total, but the page's
+/// length, plus one if more entries follow. That keeps the cost independent of the rest of the
+/// range.
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The range to read.
@@ -64,8 +65,8 @@ pub struct Page {
 #[derive(Clone, Debug)]
 pub struct ReadTxn(pub Txn);
 
-/// Whether the selection now has more than `keys` keys. The cost is at most that of visiting that
-/// many. For children, deeper keys count too.
+/// Checks whether the selection currently has more than `keys` keys, without counting the rest. For
+/// a selection of children, all descendants count.
 #[derive(Clone, Debug)]
 pub struct LargerThan {
     /// The keys to count.
@@ -97,11 +98,11 @@ pub struct HistoryAnswer {
 #[derive(Clone, Debug)]
 pub struct EndOf(pub Bytes);
 
-/// One session. Refused with [`Refusal::SessionUnknown`].
+/// Reads one session. Refused with [`Refusal::SessionUnknown`] if it doesn't exist.
 #[derive(Clone, Copy, Debug)]
 pub struct Session(pub SessionId);
 
-/// Sessions with ids above `after`, in order.
+/// Lists the sessions with ids above `after`, in order.
 #[derive(Clone, Copy, Debug)]
 pub struct Sessions {
     /// The last id of the previous page; 0 for the first page.
@@ -113,23 +114,23 @@ pub struct Sessions {
 /// A session, as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionView {
-    /// Its id.
+    /// The session's id.
     pub id: SessionId,
     /// A description of the client, for display.
     pub owner: String,
-    /// Its TTL.
+    /// The session's TTL.
     pub ttl_ms: u64,
-    /// Time to its deadline by the state's clock.
+    /// The time left until the session expires, by the state's clock.
     pub remaining_ms: u64,
-    /// Leader's wall clock at opening.
+    /// The leader's wall clock when the session was opened.
     pub opened_wall_ms: u64,
-    /// Keys bound to it, in order.
+    /// The keys bound to the session, in order.
     pub keys: Vec<Bytes>,
-    /// The principal that opened it; empty if anonymous.
+    /// The principal that opened the session; empty if anonymous.
     pub principal: String,
     /// The session's kind, which determines which callers may act for it.
     pub kind: SessionKind,
-    /// The connection that it is attached to; 0 if it isn't of that kind.
+    /// The connection that the session is attached to; 0 if it isn't an attached session.
     pub connection: u64,
 }
 
@@ -137,10 +138,10 @@ pub struct SessionView {
 /// [`Refusal::LimitExceeded`] if the name is invalid.
 #[derive(Clone, Debug)]
 pub struct Queue {
-    /// Its name.
+    /// The queue's name.
     pub name: Bytes,
-    /// Maximum number of owners in the answer, and of waiters: a shared lock has as many owners as
-    /// there are readers.
+    /// Maximum number of owners in the answer, and separately of waiters. Owners need a limit too,
+    /// because a shared lock can have any number of them.
     pub limit: usize,
 }
 
@@ -173,7 +174,7 @@ pub struct Queues {
 /// One queue in the answer of [`Queues`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSummary {
-    /// Its name.
+    /// The queue's name.
     pub name: Bytes,
     /// The oldest owner.
     pub owner: ClaimView,
@@ -183,8 +184,8 @@ pub struct QueueSummary {
     pub waiting: u64,
 }
 
-/// Checks whether this token is a current owner. Answer: [`OwnerAnswer`]. Refused as [`Queue`] if
-/// the name is invalid.
+/// Checks whether this token is a current owner. Answer: [`OwnerAnswer`]. An invalid name is
+/// refused as for [`Queue`].
 #[derive(Clone, Debug)]
 pub struct Owner {
     /// Name of the queue.
@@ -202,14 +203,15 @@ pub struct OwnerAnswer {
     pub current: Token,
 }
 
-/// One claim by its key. Answer: `Option<ClaimView>`.
+/// Finds a claim by its key. Answer: `Option<ClaimView>`.
 #[derive(Clone, Debug)]
 pub struct ClaimByKey {
-    /// As in [`ClaimView::key`].
+    /// The claim's key; see [`ClaimView::key`].
     pub key: Bytes,
 }
 
-/// Changes from a revision on, whole revisions, oldest first. Answer: `Vec<Arc<Change>>`.
+/// Reads the changes from a revision on, oldest first. A revision is never split. Answer:
+/// `Vec<Arc<Change>>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes {
     /// The first revision to return, at least 1. Refused with [`Refusal::RevisionCompacted`] if it
@@ -217,8 +219,8 @@ pub struct Changes {
     pub from: Revision,
     /// Stop after the change that takes the total bytes of keys and values past this limit.
     pub bytes_max: usize,
-    /// Include previous versions. Each needs a search of the key's history, which takes longer than
-    /// all the rest. If false, events have no previous version.
+    /// Whether events include the key's previous version. That needs a search of the key's history
+    /// for each event, which is the most expensive part of the query.
     pub before: bool,
 }
 
@@ -229,14 +231,14 @@ pub type ChangesAnswer = Vec<Arc<Change>>;
 /// `Option<Revision>`, `None` if it already fits.
 #[derive(Clone, Copy, Debug)]
 pub struct Excess {
-    /// As in [`StatsAnswer::history_bytes`].
+    /// The size that the history may have, measured like [`StatsAnswer::history_bytes`].
     pub bytes_max: u64,
     /// Maximum number of revisions to compact at once, since compaction blocks applying.
     pub revisions_max: usize,
 }
 
-/// Estimates the state's memory, without history, for the code that limits it. The state decides
-/// nothing by this figure. Answer: [`MemoryAnswer`].
+/// Estimates the state's memory use, excluding history. The service uses the figure to enforce its
+/// quota; `apply` never depends on it. Answer: [`MemoryAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Memory;
 
@@ -246,7 +248,7 @@ pub struct MemoryAnswer {
     /// The memory of live keys, claims included, with their expiry times and the records of tree
     /// nodes.
     pub keys: u64,
-    /// Sessions and their retry tables.
+    /// The memory of sessions and their retry tables.
     pub sessions: u64,
 }
 
@@ -258,12 +260,12 @@ impl MemoryAnswer {
     }
 }
 
-/// Looks up a request's original answer by its number, if it has run. The caller must be allowed to
-/// act for the session; others are refused as in [`crate::State::apply`].
+/// Looks up the original reply to a request that has already run, by its sequence number. A caller
+/// that may not act for the session is refused, as in [`crate::State::apply`].
 #[derive(Clone, Copy, Debug)]
 pub struct FirstAnswer<'a>(pub &'a Request);
 
-/// Figures about the state. Answer: [`StatsAnswer`].
+/// Reads statistics about the state. Answer: [`StatsAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Stats;
 
@@ -291,8 +293,8 @@ pub struct StatsAnswer {
     pub queues: u64,
     /// Bytes of keys and values, all versions.
     pub bytes: u64,
-    /// Approximate bytes that the changes after the compacted revision take, in memory or
-    /// [elsewhere](crate::spill), once their values are overwritten.
+    /// Approximate size of the history after the compacted revision, in bytes. It includes
+    /// [spilled](crate::spill) versions, and counts live versions as if they had been overwritten.
     pub history_bytes: u64,
     /// Running hash over everything applied.
     pub hash: u64,

@@ -36,9 +36,9 @@ pub(crate) struct Queue {
     owners: usize,
     /// The highest token among the owners, 0 if there are none.
     frontier: Token,
-    /// Keys other than its claims may exist under the name; see [`Self::is_mixed`].
+    /// Whether keys other than the queue's claims may exist under its name; see [`Self::is_mixed`].
     mixed: bool,
-    /// The number of permits, and the number of semaphore claims.
+    /// If the queue has semaphore claims: the number of permits, and the number of those claims.
     semaphores: Option<(u32, u64)>,
     /// The explicitly set permits, which override the number in the claims.
     set_permits: Option<u32>,
@@ -85,7 +85,7 @@ impl Queues {
         names.map(|(name, queue)| (name, &**queue))
     }
 
-    /// Puts a claim at the end of a queue. [`Self::settle`] must follow.
+    /// Puts a claim at the end of a queue. The caller must then call [`Self::settle`].
     pub fn join(&mut self, name: &Bytes, token: Token, queued: QueuedClaim) {
         let set_permits = self.permits.get(name).copied();
         let queue = Arc::make_mut(self.by_name.entry(name.clone()).or_default());
@@ -95,8 +95,8 @@ impl Queues {
         queue.claims.insert(token, Arc::new(queued));
     }
 
-    /// Marks as mixed each queue whose name is an ancestor of this new key. `own` is the queue that
-    /// the key joins as a claim, which stays unmarked.
+    /// Records that a key was created: marks every queue above that key as mixed (see
+    /// `Queue::is_mixed`). If the key is a claim, `own` names its queue, which isn't marked.
     pub fn note_key(&mut self, key: &[u8], own: Option<&[u8]>) {
         if self.by_name.is_empty() {
             return;
@@ -116,7 +116,8 @@ impl Queues {
         }
     }
 
-    /// Removes a claim, and returns it with whether it was an owner. [`Self::settle`] must follow.
+    /// Removes a claim, and returns it with whether it was an owner. The caller must then call
+    /// [`Self::settle`].
     pub fn leave(&mut self, name: &[u8], token: Token) -> Option<(Arc<QueuedClaim>, bool)> {
         let queue = self.get_mut(name)?;
         let owner = queue.is_owner(token);
@@ -182,7 +183,8 @@ impl Queues {
         self.permits.len()
     }
 
-    /// Sets a name's permits, or with `None` lets its claims decide. [`Self::settle`] must follow.
+    /// Sets a name's permits, or with `None` lets its claims decide. The caller must then call
+    /// [`Self::settle`].
     pub fn set_permits(&mut self, name: &Bytes, permits: Option<u32>) {
         match permits {
             Some(permits) => drop(self.permits.insert(name.clone(), permits)),
@@ -310,8 +312,8 @@ impl Queue {
             || (self.set_permits.is_some() && matches!((mode, other), (Mode::Semaphore(_), Mode::Semaphore(_))))
     }
 
-    /// The number of permits that a new claim must name, if there is a semaphore claim and none was
-    /// set.
+    /// Returns the number of permits that a new semaphore claim must ask for: that of the existing
+    /// claims. `None` if there are none, or if the permits were set explicitly.
     pub fn named_permits(&self) -> Option<u32> {
         self.permits().filter(|_| self.set_permits.is_none())
     }
@@ -369,8 +371,8 @@ impl Queue {
         }
     }
 
-    /// For the planted bug: `Some(true)` if the next claim is an overtaker and already owns the
-    /// lock, `Some(false)` if it must wait for the overtakers.
+    /// For the planted bug: `Some(true)` if the next claim has already been granted out of order,
+    /// `Some(false)` if it must wait for such claims.
     #[cfg(madsim)]
     fn meets_overtakers(&mut self, token: Token, mode: Mode) -> Option<bool> {
         if self.overtakers.remove(&token).is_some() {

@@ -116,7 +116,7 @@ pub enum Refusal {
     /// The key is a claim: change it through locks and elections.
     #[error("key {0} is a claim of a lock or an election, and changes through those only")]
     KeyIsClaim(String),
-    /// An ordinary key already has the claim's key.
+    /// An ordinary key already exists where the claim's key would be.
     #[error("key {0} exists and is not a claim")]
     KeyNotClaim(String),
     /// The lock isn't free, and the request doesn't wait.
@@ -124,7 +124,7 @@ pub enum Refusal {
     LockHeld {
         /// An owner's session, or the session of the claim in front.
         owner: SessionId,
-        /// Its token.
+        /// The token of that session's claim.
         token: u64,
     },
     /// The claim's number of permits differs from the queue's.

@@ -67,7 +67,7 @@ struct Restoring {
     versions: Vec<PackedVersion>,
     /// The number of owners of each semaphore with explicitly set permits.
     owners: BTreeMap<Bytes, usize>,
-    /// The kind of the last record. Kinds must come in order.
+    /// The kind of the previous record, to check that the kinds come in order.
     kind: u8,
 }
 

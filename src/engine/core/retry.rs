@@ -6,7 +6,7 @@
 //! - The table covers a window of the last [`RETRY_REPLIES_MAX`] sequence numbers, up to the
 //!   highest one used. Older numbers are refused, so no request is ever applied twice.
 //! - A number in the window without a reply was never used. The exception is a session that keeps
-//!   only its last entry's replies, which uses every number.
+//!   only its last entry's replies: it skips no numbers, so all up to the highest were used.
 //! - The replies' size stays within the level's limit; see [`crate::limits::RETRY_BYTES_MAX`]. An
 //!   evicted reply is replaced with [`Refusal::ReplyNotKept`]. Its number stays, so that a retry is
 //!   never applied again.
@@ -36,10 +36,10 @@ pub(crate) struct Retries {
     bytes: usize,
 }
 
-/// The first answer to a request.
+/// The reply to a request's first attempt, kept for retries.
 #[derive(Clone, Debug)]
 pub(crate) struct FirstReply {
-    /// Hash of the command.
+    /// The command's hash, to detect a different request that reuses the sequence number.
     pub command: u64,
     pub result: Arc<Result<Reply, Refusal>>,
 }
@@ -144,8 +144,8 @@ impl Retries {
         }
     }
 
-    /// Evicts replies until the table fits: the newest if it alone is too large, otherwise the
-    /// oldest large ones.
+    /// Evicts replies until the table fits in `bytes_max`. If the newest reply alone is too large,
+    /// it is evicted. Otherwise large replies are, oldest first.
     fn evict(&mut self, newest: u64, bytes_max: usize) {
         if self.bytes <= bytes_max {
             return;

@@ -14,10 +14,10 @@ pub enum Span {
     Between {
         /// First key.
         start: Bytes,
-        /// End, not included.
+        /// The end of the range, exclusive.
         end: Bytes,
     },
-    /// All keys with this prefix; empty: all keys.
+    /// All keys with this prefix. An empty prefix selects all keys.
     Prefix(Bytes),
     /// This key and all greater keys.
     From(Bytes),
@@ -28,7 +28,8 @@ pub enum Span {
 pub enum Select {
     /// A set of keys.
     Span(Span),
-    /// The direct children of a path; deeper keys give one entry for the child, without a value.
+    /// The direct children of a path. A child that only has deeper keys below it appears as one
+    /// entry without a value.
     Children(Bytes),
 }
 
@@ -51,24 +52,24 @@ pub struct Range {
     pub sort: Sort,
     /// Selects the entries to return. The count still includes those that it filters out.
     pub filter: Filter,
-    /// Refuse rather than omit entries that don't fit in the answer. `limit` may then be any
-    /// number, and only it truncates the answer.
+    /// If true, refuse the read if its entries don't fit in one answer, instead of truncating it by
+    /// size. `limit` may then be any number.
     pub whole: bool,
 }
 
 /// The field by which a range's entries are sorted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sort {
-    /// The key.
+    /// Sort by key.
     #[default]
     Key,
-    /// [`crate::KeyVersion::version`].
+    /// Sort by [`crate::KeyVersion::version`].
     Version,
-    /// [`crate::KeyVersion::create_revision`].
+    /// Sort by [`crate::KeyVersion::create_revision`].
     CreateRevision,
-    /// [`crate::KeyVersion::mod_revision`].
+    /// Sort by [`crate::KeyVersion::mod_revision`].
     ModRevision,
-    /// The value, byte by byte.
+    /// Sort by value, comparing bytes.
     Value,
 }
 

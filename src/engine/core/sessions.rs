@@ -44,26 +44,27 @@ pub(crate) struct Session {
     pub ttl_ms: u64,
     pub deadline_ms: u64,
     pub opened_wall_ms: u64,
-    /// Live keys bound to it.
+    /// The live keys bound to the session.
     pub keys: OrdSet<Bytes>,
     pub retries: Retries,
-    /// This field and the next three are as in [`crate::OpenSession`].
+    /// The principal that opened the session. For this field and the next three, see
+    /// [`crate::OpenSession`].
     pub principal: Arc<str>,
     pub kind: SessionKind,
     pub password: Arc<[u8]>,
-    /// The connection that was attached last; 0 if the session isn't of that kind.
+    /// The connection that was last attached; 0 if this isn't an attached session.
     pub connection: u64,
 }
 
 impl Session {
-    /// Whether the session keeps only the replies of its last entry. That suffices for a
-    /// connection, which has one group of writes in flight.
+    /// Whether the session caches only the replies from its most recent log entry. That suffices
+    /// for an attached session, whose connection has only one batch of writes in flight.
     pub fn keeps_last_entry(&self, level: u32) -> bool {
         self.kind == SessionKind::Attached && level >= LEVEL_TREE
     }
 
-    /// Like [`Retries::recall`], but also refuses a number from an earlier entry whose replies were
-    /// dropped.
+    /// Looks up a retry like [`Retries::recall`], but also refuses a sequence number from an
+    /// earlier entry whose replies were dropped.
     pub fn recall(&self, sequence: u64, command: u64, level: u32) -> Result<Option<&FirstReply>, Refusal> {
         let first = self.retries.recall(sequence, command)?;
         if first.is_none() && self.keeps_last_entry(level) && sequence <= self.retries.highest {
@@ -73,7 +74,8 @@ impl Session {
         Ok(first)
     }
 
-    /// Approximate memory use, excluding the session's keys, which count their own binding.
+    /// Estimates the session's memory use. Its keys aren't included: each key counts its binding to
+    /// the session itself.
     fn memory(&self) -> u64 {
         (SESSION_BYTES + self.owner.len() + self.principal.len() + self.password.len()) as u64 + self.retries.memory()
     }
@@ -153,7 +155,8 @@ impl Sessions {
         Some(ttl_ms)
     }
 
-    /// Marks a session as closed. It is due from now on, so the next entries delete its keys.
+    /// Marks a session as closed, by moving its deadline into the past. The next entries then
+    /// delete its remaining keys, as for an expired session.
     pub fn close(&mut self, id: SessionId) {
         let Some(session) = self.get_mut(id) else { return };
         let before_ms = std::mem::replace(&mut session.deadline_ms, CLOSED_MS);

@@ -11,9 +11,9 @@
 //! 6. Roles and users by name, then nodes and ends by key.
 //! 7. The instance id, then one [`Trailer`].
 //!
-//! Indexes, owners and counters are derived from these records. Records are plain values. The
-//! server encodes them, so this crate depends on no format. It does so one by one, so a snapshot
-//! never needs a second copy of the state in memory.
+//! Indexes, owners and counters are derived from these records. Records are plain values that the
+//! server encodes, so this crate depends on no file format. The server encodes one record at a
+//! time, so a snapshot never needs a second copy of the state in memory.
 
 use std::io;
 use std::ops::Bound;
@@ -68,7 +68,7 @@ pub enum Record {
 /// The state's counters and clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// [`FORMAT`] of the writer.
+    /// The [`FORMAT`] of the version that wrote the snapshot.
     pub format: u32,
     /// The newest revision.
     pub revision: Revision,
@@ -91,23 +91,24 @@ pub struct Header {
 /// One session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
-    /// Its id.
+    /// The session's id.
     pub id: SessionId,
     /// A description of the client, for display.
     pub owner: String,
-    /// Its TTL.
+    /// The session's TTL.
     pub ttl_ms: u64,
-    /// Its deadline, by the state's clock.
+    /// The session's deadline, by the state's clock.
     pub deadline_ms: u64,
-    /// Leader's wall clock at opening, milliseconds since 1970.
+    /// The leader's wall clock when the session was opened, in milliseconds since 1970.
     pub opened_wall_ms: u64,
-    /// The highest sequence number that it has used, 0 for none.
+    /// The highest sequence number that the session has used, 0 for none.
     pub sequence: u64,
-    /// This field and the next three are as in [`crate::OpenSession`].
+    /// The principal that opened the session. For this field and the next three, see
+    /// [`crate::OpenSession`].
     pub principal: String,
     /// Determines which callers may act for the session.
     pub kind: SessionKind,
-    /// Hash of its password.
+    /// The hash of the session's password.
     pub password: Bytes,
     /// The connection that was attached last.
     pub connection: u64,
@@ -122,7 +123,7 @@ pub struct Remembered {
     pub sequence: u64,
     /// Hash of the command that was sent under this number.
     pub command: u64,
-    /// The first answer.
+    /// The reply to the request's first attempt.
     pub result: Result<Reply, Refusal>,
 }
 
@@ -133,7 +134,8 @@ pub struct Permits {
     pub name: Bytes,
     /// The number of permits.
     pub permits: u32,
-    /// The semaphore's current number of owners. It exceeds `permits` if those were lowered.
+    /// The semaphore's current number of owners. It can exceed `permits` after the permits were
+    /// lowered.
     pub owners: u64,
 }
 
@@ -177,8 +179,8 @@ impl State {
         self.records_with(self.level, self.instance)
     }
 
-    /// The [records](Self::records) without the instance id, which doesn't belong in a backup,
-    /// and with the [`State::backup_level`].
+    /// Returns the [records](Self::records) for a backup. They omit the instance id, and their
+    /// header names the [`State::backup_level`].
     ///
     /// # Errors
     /// As for [`Self::records`].

@@ -26,7 +26,8 @@ impl Interval {
         self.start <= key && self.end.as_ref().is_none_or(|end| key < end)
     }
 
-    /// Whether the interval can hold no key. Don't pass such bounds to a map.
+    /// Whether the interval can hold no key. Check this before passing the bounds to a map's
+    /// `range`, which may panic on inverted bounds.
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
@@ -44,7 +45,8 @@ pub(crate) fn below(name: &[u8]) -> Interval {
 }
 
 impl Span {
-    /// The least key above all that begin with `prefix`; `None` if there is no such key.
+    /// Returns the smallest key that is greater than all keys with this prefix; `None` if there is
+    /// no such key.
     pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
         let last = prefix.iter().rposition(|&byte| byte != u8::MAX)?;
         let mut end = prefix[..=last].to_vec();

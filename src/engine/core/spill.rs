@@ -48,7 +48,8 @@ pub struct SpillLimits {
     pub revisions_max: usize,
     /// Stop after the revision that brings the batch to this size.
     pub bytes_max: usize,
-    /// Only versions with values of at least this size, since a stub takes memory too.
+    /// Spill only values of at least this size. The stub that replaces a value takes memory too, so
+    /// smaller ones would save little.
     pub value_bytes_min: usize,
 }
 

@@ -20,14 +20,16 @@ use crate::tree::records::Records;
 pub struct State {
     /// The state's clock in milliseconds. Only the entries' timestamps advance it.
     pub(crate) clock_ms: u64,
-    /// The last number given to a sequential put, under any prefix. It must never go back, even
-    /// when all keys of a prefix are gone, so per-prefix counters could never be freed.
+    /// The last number given to a sequential put. All prefixes share this counter: a counter must
+    /// never go back, even when all keys of its prefix are gone, so counters per prefix could never
+    /// be freed.
     pub(crate) sequential: u64,
     /// Running hash over everything applied.
     pub(crate) hash: u64,
     /// See [`crate::levels`].
     pub(crate) level: u32,
-    /// Distinguishes this cluster from others of the same name; 0 until its leader has drawn an id.
+    /// Distinguishes this cluster from others of the same name; 0 until its leader has chosen a
+    /// random id.
     pub(crate) instance: u64,
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
@@ -38,7 +40,7 @@ pub struct State {
 }
 
 impl State {
-    /// The cluster's instance id; 0 until its leader has drawn one.
+    /// The cluster's instance id; 0 until its leader has chosen one.
     pub fn instance(&self) -> u64 {
         self.instance
     }

@@ -17,7 +17,7 @@ use crate::outcome::{Event, Grant, Outcome, Tenure};
 use crate::sessions::CLOSED_MS;
 use crate::state::State;
 
-/// The application of one entry: the state, and the effects so far.
+/// The context for applying one entry: the state, and the entry's effects so far.
 pub(crate) struct Step<'a> {
     pub state: &'a mut State,
     pub wall_ms: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Step<'a> {
     pub due_exactly: Vec<SessionId>,
 }
 
-/// Tags in the digest.
+/// Tags that identify each kind of effect in the running hash.
 pub(crate) mod tag {
     pub const CLOCK: u8 = 1;
     pub const PUT: u8 = 2;
@@ -67,8 +67,9 @@ impl<'a> Step<'a> {
         self.digest.tag(tag::CLOCK).number(self.state.clock_ms);
     }
 
-    /// Ends due sessions, oldest deadline first, then deletes due keys. Stops at a limit, so that
-    /// many expiries never stall the log: the leader then sends another entry.
+    /// Ends expired sessions, oldest deadline first, then deletes expired keys. The work per entry
+    /// is limited, so that a burst of expiries never stalls the log. If some remain, the leader
+    /// proposes another entry.
     pub fn expire(&mut self) {
         let (mut sessions, mut keys) = (0, 0);
         while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {
@@ -110,7 +111,8 @@ impl<'a> Step<'a> {
         1 + if self.state.level >= LEVEL_LARGE_TREE { key.len() / DELETE_KEY_BYTES } else { 0 }
     }
 
-    /// Sets a key to expire `after_ms` from the state's clock, or never.
+    /// Sets a key to expire `after_ms` from now by the state's clock. `None` clears its expiry
+    /// time.
     #[inline]
     pub fn set_end(&mut self, key: &[u8], after_ms: Option<u64>) {
         if after_ms.is_none() && self.state.ends.len() == 0 {
@@ -191,8 +193,8 @@ impl<'a> Step<'a> {
         self.state.keyspace.revision
     }
 
-    /// Deletes a key. If it is a claim, releases it and adds its name to `queues`, which the caller
-    /// must settle.
+    /// Deletes a key. If it is a claim, releases it and adds its name to `queues`. The caller must
+    /// then call `settle` for each of those queues.
     pub fn delete_or_release(
         &mut self,
         draft: &mut Draft,
@@ -205,7 +207,7 @@ impl<'a> Step<'a> {
         before
     }
 
-    /// Deletes a claim. The caller must then settle its queue.
+    /// Deletes a claim. The caller must then call `settle` for its queue.
     fn leave_queue(&mut self, draft: &mut Draft, name: &Bytes, token: Token) -> Option<PackedVersion> {
         let (queued, owner) = self.state.queues.leave(name, token)?;
         let before = self.delete(draft, &queued.key);
@@ -263,8 +265,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Ends a session, and returns the weight of the deleted keys. If an attached session has too
-    /// many keys for one entry, deletes only some and keeps the session.
+    /// Ends a session, and returns how much its deleted keys count against `DELETE_KEYS_MAX`. If an
+    /// attached session has too many keys for one entry, deletes only some and keeps the session.
     pub fn end_session_or_part(&mut self, id: SessionId) -> usize {
         let session = self.state.sessions.get(id).filter(|session| session.kind == SessionKind::Attached);
         let Some(session) = session.filter(|_| self.state.level >= LEVEL_LARGE_TREE) else {

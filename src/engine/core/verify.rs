@@ -40,7 +40,7 @@ impl State {
         }
     }
 
-    /// Every key that is bound to a session is among that session's keys, and the reverse.
+    /// Checks that every key bound to a session is among that session's keys, and the reverse.
     fn verify_bonds(&self) -> Result<(), String> {
         let mut bound = 0;
         for version in self.keyspace.live() {
@@ -57,7 +57,7 @@ impl State {
         Ok(())
     }
 
-    /// Every live key that is a claim is in its name's queue under its token, and the reverse.
+    /// Checks that every live claim key is in its name's queue under its token, and the reverse.
     fn verify_claims(&self) -> Result<(), String> {
         let mut claims = 0;
         for version in self.keyspace.live().filter(|version| version.is_claim()) {

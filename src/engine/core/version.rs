@@ -19,13 +19,13 @@ pub struct KeyVersion<B = Bytes> {
     pub mod_revision: Revision,
     /// The key's version number: 1 when it is created, 0 for a tombstone.
     pub version: u64,
-    /// The session it is bound to.
+    /// The session that the key is bound to.
     pub session: Option<SessionId>,
-    /// Leader's wall clock at this version, milliseconds since 1970.
+    /// The leader's wall clock when this version was written, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// The key is a claim.
+    /// Whether the key is a claim.
     pub claim: bool,
-    /// The key was deleted in this revision.
+    /// Whether this version is a tombstone.
     pub deleted: bool,
 }
 

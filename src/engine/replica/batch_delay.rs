@@ -1,23 +1,23 @@
-//! Delays the next entry of the log, or the next round of reads, briefly, so that clients answered
-//! just now can join it.
+//! Briefly delays the next log entry, or the next round of reads, so that clients that were just
+//! answered can join it. The idea is that of PostgreSQL's `commit_delay` and `commit_siblings`.
 //!
 //! Clients that write again as soon as they are answered split into two groups: one group's entry
 //! is in flight while the other group queues. An entry costs the same however many writes it holds,
-//! so a short delay that merges the groups saves half of the entries. The delay pays only if those
-//! clients really come back. The next entry shows that: if it carries nearly all of them, hardly
-//! any write arrives while it is in flight. If writes arrive regardless of the answers, a delay
-//! only loses time, so it is tried less and less often.
+//! so a short delay that merges the groups saves half of the entries.
 //!
-//! The idea is that of PostgreSQL's `commit_delay` and `commit_siblings`.
+//! The delay pays off only if those clients really write again. The next entry shows whether they
+//! did: if it carries nearly all of them, hardly any write arrives while it is in flight. If writes
+//! arrive independently of the answers, a delay only wastes time, so it is tried less and less
+//! often.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The default delay after the last arrival. Timers have a resolution of 1 ms, so it can be 1 ms
-/// longer.
+/// The default delay, counted from the last request's arrival. Timers have a resolution of 1 ms, so
+/// the real delay can be 1 ms longer.
 const DELAY: Duration = Duration::from_millis(1);
-/// The delay for large batches. Answering that many clients takes about this much CPU time.
+/// The delay for large batches. It is about the CPU time needed to answer that many clients.
 const DELAY_FOR_MANY: Duration = Duration::from_millis(3);
 /// The longest delay, even if requests keep arriving.
 const DELAY_MAX: Duration = Duration::from_millis(10);
@@ -27,10 +27,11 @@ const BATCH_MIN: usize = 2;
 /// doubles each time, up to the maximum.
 const PAUSE_MIN: u32 = 1;
 const PAUSE_MAX: u32 = 1024;
-/// From this size on, a batch counts as complete even if some of its requests are missing.
+/// From this target size on, a batch counts as complete once three quarters of the expected
+/// requests have arrived.
 pub const MANY: usize = 16;
-/// After this many delays in a row that paid off, the pause returns to its minimum. One is enough
-/// for a batch of [`MANY`].
+/// After this many consecutive delays that paid off, the pause between delays is reset to its
+/// minimum. For a batch of at least [`MANY`] requests, one such delay is enough.
 const PROVEN: u32 = 4;
 
 /// Decides whether to delay the next batch, from the results of earlier delays.
@@ -41,7 +42,7 @@ pub struct BatchDelay {
     target: Option<Target>,
     /// The number of consecutive delays that paid off.
     paid: u32,
-    /// The last delay was repeated at once, with a larger target.
+    /// Whether the last delay was an immediate second try, with a larger target.
     repeated: bool,
     /// The batches that remain before the next delay is tried.
     pausing: u32,
@@ -77,8 +78,9 @@ impl BatchDelay {
         Self { delay, target: None, paid: 0, repeated: false, pausing: 0, pause: PAUSE_MIN }
     }
 
-    /// Records that a batch of `answered` requests has finished, which unblocks `unblocked`
-    /// callers, while `queued` other requests arrived.
+    /// Records that a batch of `answered` requests has finished, and decides whether to delay the
+    /// next batch. `unblocked` is the number of callers that the batch unblocked, and `queued` the
+    /// number of requests that arrived meanwhile.
     pub fn answered(&mut self, answered: usize, unblocked: usize, queued: usize, now: Instant) {
         let clients = unblocked + queued;
         let target = self.target.take();
@@ -121,7 +123,7 @@ impl BatchDelay {
         }
     }
 
-    /// How many requests the next batch waits for, and until when, if it is delayed at all.
+    /// If the next batch is being delayed, returns how many requests it waits for, and until when.
     pub fn target(&self, now: Instant) -> Option<(usize, Instant)> {
         self.target.filter(|target| now < target.until).map(|target| (target.requests, target.until))
     }
@@ -166,9 +168,10 @@ fn most(requests: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Simulates entries, and returns the size of each and whether it was delayed. `back` clients
-    /// write again as soon as they are answered. `others` more writes arrive while an entry is in
-    /// flight, and again during a useless delay.
+    /// Simulates a series of entries, and returns each entry's size and whether it was delayed.
+    /// `back` is the number of clients that write again as soon as they are answered. `others` is
+    /// the number of independent writes that arrive while an entry is in flight, and again during a
+    /// useless delay.
     fn entries(back: usize, others: usize) -> Vec<(usize, bool)> {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         // The clients start as two groups of equal size.

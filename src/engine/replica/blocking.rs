@@ -18,7 +18,7 @@ where
 /// Runs `work` inline, because the simulation has only one thread.
 ///
 /// # Errors
-/// None here.
+/// Never fails.
 #[cfg(madsim)]
 #[allow(clippy::unused_async, reason = "the same signature as the real one")]
 pub async fn blocking<F, T>(work: F) -> io::Result<T>

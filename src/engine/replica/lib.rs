@@ -1,4 +1,5 @@
-//! This member's copy of the replicated state, and waits for it to advance.
+//! This member's copy of the replicated state, and ways to wait until it reaches an index or a
+//! revision.
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
 //! see each entry once, in order. The crate also has the few things that both raft and the service

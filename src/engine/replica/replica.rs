@@ -1,8 +1,8 @@
 //! This node's applied state. Only raft's state machine changes it.
 //!
 //! Invariants: the applied index only grows, except where [`Replica::install`] replaces the whole
-//! state; observers see every entry once, in order, with the state already updated; a wait ends
-//! after the observers of the entry it waited for were called.
+//! state; observers see every entry once, in order, with the state already updated; a wait for an
+//! entry ends only after the observers were called for that entry.
 
 use std::sync::{
     Arc,
@@ -24,11 +24,13 @@ use crate::Waits;
 /// The calls come from raft's state machine, one at a time, with the state already updated. They
 /// must be quick and must not wait: no entry is applied meanwhile.
 pub trait Observer: Send + Sync {
-    /// The entry with this index was applied.
+    /// Called after the entry with this index was applied.
     fn applied(&self, index: u64, outcome: &Outcome);
-    /// Like `applied`, for observers that need the entry's requests and the leader that wrote it.
+    /// Called for each applied entry like `applied`, with the entry's requests and the leader that
+    /// wrote it.
     fn decided(&self, _leader: u64, _index: u64, _entry: &Entry, _outcome: &Outcome) {}
-    /// The whole state was replaced by a snapshot that covers the log up to this index.
+    /// Called after the whole state was replaced by a snapshot that covers the log up to this
+    /// index.
     fn installed(&self, index: u64, state: &State);
 }
 
@@ -41,8 +43,8 @@ pub struct Replica {
     level: AtomicU32,
     /// A copy of the instance id that is read without the lock.
     instance: AtomicU64,
-    /// The revision of the access rules, with their enforcement in the lowest bit. Every request
-    /// reads it, so it needs no lock.
+    /// The revision of the access rules, shifted left by one, with whether they are enforced in the
+    /// lowest bit. It is an atomic, because every request reads it.
     rules: AtomicU64,
     /// Held while an entry is applied, so that observers are called one at a time and in order.
     observers: RwLock<Vec<Arc<dyn Observer>>>,
@@ -83,7 +85,8 @@ impl Replica {
         self.apply_of(0, index, entry)
     }
 
-    /// As [`Replica::apply`], for an entry that the member `leader` put into the log.
+    /// Applies an entry like [`Replica::apply`], and tells observers that the member `leader` wrote
+    /// it.
     pub fn apply_of(&self, leader: u64, index: u64, entry: Option<&Entry>) -> Outcome {
         let observers = self.observers.write();
         #[cfg(madsim)]
@@ -134,15 +137,16 @@ impl Replica {
         self.revisions.reached(revision);
     }
 
-    /// Copies the values that requests read without the lock.
+    /// Copies the instance id and the rules' revision into the atomics that requests read without
+    /// the lock.
     fn publish(&self, state: &State) {
         self.instance.store(state.instance(), Ordering::Release);
         let InForceAnswer { rules, enforced } = state.read(&InForce).unwrap_or_default();
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
     }
 
-    /// The revision of the current access rules, and whether they are enforced. It is updated
-    /// before observers hear of anything that followed a change of the rules.
+    /// Returns the revision of the current access rules, and whether they are enforced. After a
+    /// change of the rules, it is updated before any observer is called.
     pub fn rules(&self) -> InForceAnswer {
         let rules = self.rules.load(Ordering::Acquire);
         InForceAnswer { rules: rules >> 1, enforced: rules & 1 == 1 }
@@ -165,7 +169,8 @@ impl Replica {
         if ringfence_probes::plant!(UncommittedEvent) {
             let (_, mut state) = self.state();
             let outcome = state.apply(entry);
-            // No real entry with requests has index 0, so the checkers can recognise this one.
+            // Use index 0, which no real entry with requests has, so that the checkers can
+            // recognise the event.
             for observer in self.observers.write().iter() {
                 observer.applied(0, &outcome);
             }
@@ -195,8 +200,8 @@ impl Replica {
         state.read(query)
     }
 
-    /// Drops up to `versions_max` versions that were written to a file; see [`State::spill`].
-    /// Returns whether more are left.
+    /// Drops up to `versions_max` versions from memory that were already written to a file; see
+    /// [`State::spill`]. Returns whether more are left.
     pub fn spill(&self, spilled: &mut SpilledBatch, versions_max: usize) -> bool {
         self.applied.write().state.spill(spilled, versions_max)
     }
@@ -227,12 +232,12 @@ impl Replica {
         self.index.load(Ordering::Acquire)
     }
 
-    /// The cluster's feature level, as far as it is applied here.
+    /// The cluster's feature level, according to the entries applied on this member.
     pub fn level(&self) -> u32 {
         self.level.load(Ordering::Acquire)
     }
 
-    /// The cluster's instance id; 0 until it is applied here.
+    /// The cluster's instance id; 0 until this member has applied the entry that sets it.
     pub fn instance(&self) -> u64 {
         self.instance.load(Ordering::Acquire)
     }

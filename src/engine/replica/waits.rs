@@ -1,8 +1,8 @@
 //! Waits until a counter, such as the applied index or the revision, reaches a number.
 //!
 //! Only waiters whose number was reached are woken: the lowest number first, and equal ones in the
-//! order of their arrival. So the order is the same in every run of a simulation, and an entry
-//! costs nothing for waiters on later ones.
+//! order of their arrival. So the order is the same in every run of a simulation, and applying an
+//! entry doesn't touch the waiters for later entries.
 
 use std::collections::BTreeMap;
 
@@ -23,15 +23,16 @@ struct Waiting {
 }
 
 impl Waits {
-    /// Waits until `now` gives at least `number`. Cancel safe.
+    /// Waits until `now()` returns at least `number`. Cancel safe.
     ///
-    /// `now` must be raised before [`Waits::reached`] is called.
+    /// The code that advances the counter must update it before calling [`Waits::reached`].
     pub async fn wait(&self, number: u64, now: impl Fn() -> u64) {
         while now() < number {
             let (ticket, woken) = self.enter(number);
             // The guard unregisters the waiter if this future is dropped.
             let _place = Place { waits: self, key: (number, ticket) };
-            // The number may have been reached between the check and the registration.
+            // Check again: the number may have been reached between the first check and the
+            // registration.
             if now() >= number {
                 return;
             }

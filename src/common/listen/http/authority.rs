@@ -56,22 +56,22 @@ pub fn without_none<B>(mut request: Request<B>) -> Request<B> {
 /// frame arrives in parts or must be changed.
 pub struct Readable<C> {
     connection: C,
-    /// The bytes that remain before the next frame.
+    /// The number of bytes to pass through unchanged before the next frame starts.
     pass: usize,
-    /// The start of a frame of which too little has arrived to inspect it.
+    /// The start of a frame, held back until enough of it has arrived to inspect it.
     held: BytesMut,
-    /// Bytes that wait to be read.
+    /// Inspected bytes that `h2` hasn't read yet.
     ready: BytesMut,
 }
 
 impl<C> Readable<C> {
-    /// Wraps a connection from its first byte.
+    /// Wraps a connection from which nothing has been read yet.
     pub fn new(connection: C) -> Self {
         Self { connection, pass: PREFACE_BYTES, held: BytesMut::new(), ready: BytesMut::new() }
     }
 
-    /// Returns how many of these bytes can pass unchanged. The frame after them is incomplete, or
-    /// must be changed.
+    /// Returns how many of these bytes can be passed on unchanged. It stops at a frame that is
+    /// incomplete or must be rewritten.
     fn passes(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         loop {
@@ -173,7 +173,8 @@ enum Frame {
 struct Value {
     start: usize,
     end: usize,
-    /// The field is a single index byte, which stands for the name with an empty value.
+    /// Whether the field is just an index into HPACK's static table, which stands for `:authority`
+    /// with an empty value. The replacement must then include the name.
     with_name: bool,
 }
 
@@ -196,7 +197,7 @@ fn parse_frame(bytes: &[u8]) -> Frame {
     }
 }
 
-/// The same frame with [`NONE`] for this value.
+/// Returns a copy of the frame in which the authority's value is [`NONE`].
 fn replaced(frame: &[u8], value: Value) -> Vec<u8> {
     let name: &[u8] = if value.with_name { &[AUTHORITY as u8] } else { &[] };
     let none = [name, &[NONE.len() as u8], NONE.as_bytes()].concat();

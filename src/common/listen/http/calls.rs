@@ -49,7 +49,7 @@ impl Calls {
         }
     }
 
-    /// Begins the connection's next turn.
+    /// Begins the connection's next turn, by resetting its budget of polls.
     pub fn take_turn(&mut self) {
         self.left.store(CALLS_PER_TURN, Ordering::Relaxed);
     }

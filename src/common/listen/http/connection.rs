@@ -41,7 +41,8 @@ const GRPC: &[u8] = b"application/grpc";
 pub struct Answers<C> {
     /// The handler for gRPC calls.
     pub calls: C,
-    /// Says by its path whether a call is long-lived: it waits for other clients, or is a stream.
+    /// Returns whether the call with this path is long-lived: a stream, or a wait for other
+    /// clients.
     pub lasts: fn(&str) -> bool,
     /// The router for all other requests.
     pub requests: Router,
@@ -71,7 +72,8 @@ where
     C: Fn(Request<RequestBody>) -> F + 'static,
     F: Future<Output = Answer> + 'static,
 {
-    /// Classifies a request. All that aren't gRPC count as long-lived, because one may hold a lock.
+    /// Classifies a request as short or long-lived. Every plain HTTP request counts as long-lived,
+    /// because it may be holding a lock.
     fn kind<B>(&self, request: &Request<B>) -> Kind {
         let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
         if is_short { Kind::Short } else { Kind::LongLived }
@@ -159,13 +161,14 @@ where
             return Poll::Ready(Ok(()));
         }
         calls.take_turn();
-        // Poll the calls first, so that their answers leave together.
+        // Poll the open calls before the connection, so that their responses are sent in one write.
         calls.go_on(context);
         loop {
             let mut any = false;
             loop {
                 if calls.count(Kind::Short) >= STREAMS_PER_CONNECTION_MAX as usize {
-                    // Further requests wait in `http`, which must keep reading and writing.
+                    // At the limit, accept no more requests: `h2` queues them. Keep polling the
+                    // connection, so that it still reads and writes.
                     if http.poll_closed(context)?.is_ready() {
                         return Poll::Ready(Ok(()));
                     }

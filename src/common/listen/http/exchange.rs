@@ -36,7 +36,7 @@ pub enum Answer {
     Response(Response<Body>),
 }
 
-/// The message of an answer.
+/// The encoded response message of a unary call.
 pub struct Message {
     /// The message with its length prefix, as sent on the wire.
     framed: Bytes,
@@ -95,7 +95,7 @@ impl RequestBody {
         })
     }
 
-    /// As [`HttpBody::poll_frame`], without trailers.
+    /// Returns the body's next bytes. Unlike [`HttpBody::poll_frame`], it ignores trailers.
     pub(super) async fn data(&mut self) -> Option<Result<Bytes, h2::Error>> {
         poll_fn(|context| self.poll_data(context)).await
     }
@@ -171,7 +171,8 @@ async fn send_begun(mut respond: SendResponse<Bytes>, outcome: BoxFuture<'static
         }
         Some(Err(status)) => {
             let mut trailers = HeaderMap::new();
-            // Ignore the error: it only omits parts of the status that aren't valid in a header.
+            // Ignore the error: at worst, the trailers lack parts of the status that aren't valid
+            // in a header.
             let _ = status.add_header(&mut trailers);
             stream.send_trailers(trailers)
         }

@@ -16,7 +16,8 @@ use crate::{incoming::LastHeard, limits::HEADERS_TIMEOUT};
 /// Tells `hyper` when to give up waiting for the head of a request.
 pub struct HeadTimer {
     heard: LastHeard,
-    /// A connection arrives here with its first bytes, so its first request has already begun.
+    /// Whether the first request is still to be timed. That request has already begun, because a
+    /// connection is only served once its first bytes have arrived.
     is_first: AtomicBool,
 }
 

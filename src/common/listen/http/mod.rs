@@ -66,7 +66,7 @@ pub async fn serve<C, F, L>(
                 None => break,
             }
         }
-        // The port is closed by now, while the open calls finish.
+        // Leaving this block drops `incoming`, which closes the port while the open calls finish.
     }
     while connections.join_next().await.is_some() {}
 }

@@ -29,7 +29,8 @@ impl Pings {
         Self { pings, heard, asked: false, next: Box::pin(sleep(KEEPALIVE_INTERVAL)) }
     }
 
-    /// Resolves when the client is gone. A ping leaves with the connection's next write.
+    /// Resolves when the client has failed to answer a ping in time. Pings are only queued here,
+    /// and sent with the connection's next write.
     pub fn poll_gone(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(pings) = &mut self.pings else { return Poll::Pending };
         if self.asked && pings.poll_pong(context).is_ready() {

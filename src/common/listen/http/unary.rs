@@ -14,10 +14,11 @@ use crate::limits::MESSAGE_BYTES_MAX;
 /// The header that names a request's compression.
 const ENCODING: &str = "grpc-encoding";
 
-/// Answers a request.
+/// The handler of one unary method.
 pub type Method<C> = Box<dyn Fn(C, Request<RequestBody>) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
-/// Methods by their paths. Each call has a context: the service, as its caller may use it.
+/// A table of unary handlers, by gRPC path. Each handler gets a context `C`: the service,
+/// restricted to the caller's rights.
 pub struct Unary<C>(HashMap<&'static str, Method<C>>);
 
 impl<C> Default for Unary<C> {
@@ -96,7 +97,8 @@ impl Incomplete {
             self.length()?.map_or(usize::MAX, |length| (FRAME_HEAD_BYTES + length).saturating_sub(self.0.len()));
         self.0.extend_from_slice(&data[..wanted.min(data.len())]);
         match self.length()? {
-            // The protocols recognise this error by its code.
+            // Keep the code `OUT_OF_RANGE`: the protocol crates use it to recognise oversized
+            // messages.
             Some(length) if length > MESSAGE_BYTES_MAX => Err(Status::out_of_range(format!(
                 "a message of {length} bytes is too long; {MESSAGE_BYTES_MAX} at most"
             ))),
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_however_it_is_cut() {
+    fn a_message_is_reassembled_from_any_split() {
         let whole = b"\0\0\0\0\x05hello";
         for cut in 0..=whole.len() {
             let (first, second) = whole.split_at(cut);

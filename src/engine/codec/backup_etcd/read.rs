@@ -33,7 +33,7 @@ pub struct Restored {
     pub header: BackupHeader,
     /// The restored state.
     pub state: State,
-    /// The users whose etcd password couldn't be carried over.
+    /// The users whose etcd password hash couldn't be imported.
     pub without_password: Vec<String>,
 }
 
@@ -183,7 +183,7 @@ impl Keys {
     }
 }
 
-/// Reads leases, users and roles from a snapshot that etcd wrote, and builds the state.
+/// Builds the state from a snapshot that etcd wrote: adds its leases, users and roles to the keys.
 fn of_etcd(database: &mut Database<impl Read + Seek>, mut keys: Keys) -> io::Result<Restored> {
     keys.check()?;
     // etcd's snapshot has no timestamp, so use the current time.

@@ -21,13 +21,14 @@ pub mod bucket {
     pub const META: &str = "meta";
 }
 
-/// In `auth`: one byte, 1 while rules are enforced.
+/// A key in the `auth` bucket. Its value is one byte, 1 if authentication is enabled.
 pub const IS_ENFORCED: &[u8] = b"authEnabled";
-/// In `auth`: the number of changes to users and roles.
+/// A key in the `auth` bucket. Its value counts the changes to users and roles.
 pub const AUTH_REVISION: &[u8] = b"authRevision";
-/// In `meta`: the compacted revision.
+/// A key in the `meta` bucket. Its value is the compacted revision.
 pub const COMPACTED: &[u8] = b"finishedCompactRev";
-/// In `meta`: the target revision of a compaction that may still be running.
+/// A key in the `meta` bucket. Its value is the target revision of a compaction that may still be
+/// running.
 pub const COMPACTING: &[u8] = b"scheduledCompactRev";
 
 /// The role that may do everything. etcd recognises it by name.

@@ -150,7 +150,7 @@ fn a_damaged_snapshot_is_refused() {
     }
 }
 
-/// The digest detects only accidental changes, so the parser must survive deliberate ones.
+/// The SHA-256 digest detects only accidental changes, so the parser must survive crafted files.
 #[test]
 fn a_corrupt_database_with_a_valid_digest_causes_no_panic() {
     let own = snapshot(&state());

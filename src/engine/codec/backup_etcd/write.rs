@@ -21,8 +21,8 @@ use crate::{
 /// The approximate size of each part of a streamed snapshot.
 const PART_BYTES: usize = 256 << 10;
 
-/// A snapshot, before it is written. It shares the memory of the state, and takes up to 32 bytes
-/// more for each key.
+/// A snapshot that is ready to be streamed. It shares the state's memory, and needs up to 32 more
+/// bytes per key.
 pub struct Snapshot {
     database: Layout,
     state: State,
@@ -56,7 +56,7 @@ impl Snapshot {
         Ok(Self { database, state, beside_keys, origin })
     }
 
-    /// The size of the database, which is the largest part by far.
+    /// Returns the size of the bbolt database, which makes up nearly all of the snapshot.
     pub fn database_bytes(&self) -> u64 {
         self.database.bytes()
     }
@@ -184,8 +184,8 @@ struct Keys {
 }
 
 impl Keys {
-    /// Whether no key has the newest revision. A tombstone then carries it, so that etcd's tools
-    /// report the right revision.
+    /// Whether the newest revision left no live key. The snapshot then includes a tombstone at that
+    /// revision, so that etcd's tools report the right revision.
     fn ends_with_deletion(&self) -> bool {
         let last = self.keys.len().checked_sub(1).and_then(|last| self.keys.get(last));
         last.is_none_or(|last| last.mod_revision < self.newest)

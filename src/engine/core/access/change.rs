@@ -13,7 +13,7 @@ use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::step::Step;
 
-/// The digest tag for access changes. It differs from the other modules' tags.
+/// The tag of access changes in the running hash. Tags must be unique across modules.
 const TAG_ACCESS: u8 = 50;
 
 impl AccessChange {

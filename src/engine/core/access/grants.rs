@@ -11,9 +11,10 @@ use crate::state::State;
 /// change, so callers can cache them across requests.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
-    /// Revision of the rules, for [`super::Caller::rules`].
+    /// The revision of the rules that these permissions come from. Put it in
+    /// [`super::Caller::rules`].
     pub rules: u64,
-    /// The principal is a user with at least one role.
+    /// Whether the principal is a user with at least one role.
     pub known: bool,
     admin: bool,
     read: IntervalSet,

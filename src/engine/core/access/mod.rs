@@ -41,15 +41,15 @@ pub struct Allowed {
 pub struct AllowedAnswer {
     /// Whether access is allowed: the principal has the rights, or rules aren't enforced.
     pub allowed: bool,
-    /// Revision of the rules, for [`Caller::rules`].
+    /// The revision of the rules that decided. Put it in [`Caller::rules`].
     pub rules: u64,
 }
 
-/// Reads one user. Refused with [`Refusal::UserUnknown`].
+/// Reads one user. Refused with [`Refusal::UserUnknown`] if the user doesn't exist.
 #[derive(Clone, Debug)]
 pub struct UserNamed(pub String);
 
-/// All users and roles, in the order of their names. Answer: [`AccessAnswer`].
+/// Reads all users and roles, sorted by name. Answer: [`AccessAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Access;
 
@@ -58,7 +58,7 @@ pub struct Access;
 pub struct AccessAnswer {
     /// The revision of the rules: the number of changes to users, roles or rules.
     pub revision: u64,
-    /// Rules are enforced.
+    /// Whether the rules are enforced.
     pub enforced: bool,
     /// All users.
     pub users: Vec<Arc<User>>,

@@ -43,7 +43,7 @@ pub struct Rule {
 /// A named set of rules.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Role {
-    /// Its name.
+    /// The role's name.
     pub name: String,
     /// The role allows an action if any of these rules does.
     pub rules: Vec<Rule>,
@@ -52,11 +52,12 @@ pub struct Role {
 /// A principal with roles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct User {
-    /// As in [`Caller::principal`]. The user with an empty name stands for anonymous callers.
+    /// The user's name, which is matched against [`Caller::principal`]. The empty name stands for
+    /// anonymous callers.
     pub name: String,
     /// Hash of the password; empty if the user authenticates in another way.
     pub password: Bytes,
-    /// Names of its roles.
+    /// The names of the user's roles.
     pub roles: Vec<String>,
 }
 
@@ -78,7 +79,7 @@ pub enum AccessChange {
 /// The access control part of the state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rules {
-    /// The number of changes so far.
+    /// The revision of the rules: the number of changes so far.
     pub revision: u64,
     pub enforced: bool,
     pub users: OrdMap<String, Arc<User>>,

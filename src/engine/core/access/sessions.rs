@@ -1,5 +1,5 @@
-//! Decides which callers may act for a session. Knowing its id grants nothing, since every reader
-//! sees it.
+//! Decides which callers may act for a session. Knowing a session's id grants nothing, since every
+//! reader can see it.
 
 use std::sync::Arc;
 
@@ -11,7 +11,8 @@ use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::state::State;
 
-/// Checks that a principal may renew and close a session. Refused with [`Refusal::SessionUnknown`].
+/// Checks that a principal may renew and close a session. Refused with [`Refusal::SessionUnknown`]
+/// if the session doesn't exist.
 #[derive(Clone, Copy, Debug)]
 pub struct ActsFor<'a> {
     /// The caller's name.
@@ -29,7 +30,8 @@ impl Query for ActsFor<'_> {
     }
 }
 
-/// The user that opened a session, and its kind. Refused with [`Refusal::SessionUnknown`].
+/// Reads which user opened a session, and the session's kind. Refused with
+/// [`Refusal::SessionUnknown`] if the session doesn't exist.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionOwner(pub SessionId);
 
@@ -55,8 +57,9 @@ impl State {
     /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
         let Some(Caller { principal, .. }) = &request.by else {
-            // Refuse a client's request without a caller: the proposing member may not have known
-            // yet that rules are enforced.
+            // A request without a caller is either a member's own, or comes from a member that
+            // didn't know yet that rules are enforced. Refuse the latter, so that it is authorized
+            // again.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
@@ -80,8 +83,9 @@ impl State {
         Err(Refusal::RulesChanged { rules })
     }
 
-    /// Whether a principal may act for a session. `lasts` means renewing or closing it, rather than
-    /// only binding keys to it. From level 3 on, both need the same right for another user's lease.
+    /// Whether a principal may act for a session. `lasts` is true if the action changes the
+    /// session's lifetime (renew or close), and false if it only binds keys to the session. From
+    /// level 3 on, both need the same right if the session is another user's lease.
     fn acts_for(&self, principal: &str, id: SessionId, lasts: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
         let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;

@@ -61,7 +61,7 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    /// The key that was written last.
+    /// Returns the key that was written last in this revision.
     pub fn last_key(&self) -> Option<Bytes> {
         self.events.last().map(|event| event.version.own_key())
     }
@@ -230,8 +230,8 @@ impl Keyspace {
         self.history.bytes
     }
 
-    /// The revision up to which to compact so that the later changes take at most `bytes_max`
-    /// bytes. The compaction drops at most `revisions_max` revisions.
+    /// Returns the revision to compact to, so that the remaining history takes at most `bytes_max`
+    /// bytes. That compaction drops at most `revisions_max` revisions.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         self.history.excess(bytes_max, revisions_max)
     }
@@ -298,7 +298,8 @@ impl Keyspace {
 
     /// Returns the versions at or below the compacted revision, in key order.
     pub fn base(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
-        // A key has at most one such version, its oldest.
+        // A key has at most one version at or below the compacted revision: its oldest, which may
+        // be the live one.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
         let oldest = self.history.keys().filter_map(|versions| versions.get(0));
         let mut older = oldest.filter(|version| version.mod_revision() <= self.compacted).peekable();

@@ -49,7 +49,7 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
         };
         let (before, numbers, left) = {
             let mut rest = &mut *bytes;
-            // The limits keep keys far below 4 GiB.
+            // The cast can't truncate, because the limits keep keys far below 4 GiB.
             rest.put_u32_le(key.len() as u32);
             rest.put_slice(key);
             let flags = [
@@ -61,8 +61,8 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
             let before = rest.len();
             rest.put_u8(0);
             put_varint(&mut rest, version.mod_revision);
-            // Wrap around: a damaged snapshot's revisions may be out of order, and must read back
-            // unchanged.
+            // Subtract with wrapping: in a damaged snapshot the create revision may exceed the mod
+            // revision, and both must read back unchanged.
             put_varint(&mut rest, version.mod_revision.wrapping_sub(version.create_revision));
             put_varint(&mut rest, version.version);
             put_varint(&mut rest, version.wall_ms);

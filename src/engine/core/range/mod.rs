@@ -30,7 +30,8 @@ enum Ties {
     Descending,
 }
 
-/// The bytes that an answer may still hold. An answer with its full budget accepts any one entry.
+/// The number of bytes that may still be added to an answer. The initial budget is large enough for
+/// any single entry.
 #[derive(Debug)]
 pub(crate) struct Budget(pub usize);
 
@@ -41,9 +42,9 @@ impl Budget {
     }
 }
 
-/// Returns the level whose key length limit applies to queries. At level 3 it is level 4's, because
-/// the page after a node with the longest key starts at an even longer key. That is safe, since
-/// queries don't enter the log.
+/// Returns the feature level whose key length limit applies to queries. Level 3 uses level 4's
+/// limit, because the page after a node with the longest key starts at an even longer key. That is
+/// safe, since queries don't enter the log.
 fn query_level(state: &State) -> u32 {
     if state.level == LEVEL_TREE { LEVEL_LARGE_TREE } else { state.level }
 }
@@ -112,10 +113,12 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
     }
 }
 
-/// Answers a range of a transaction, after its check. It sees the transaction's earlier writes.
+/// Runs a range read within a transaction, which must already be validated. It sees the
+/// transaction's earlier writes.
 ///
-/// Members keep the replies to writes, so an entry must give the same reply each time it is
-/// applied. That is why ties keep the order that feature levels 1 and 2 gave them.
+/// Replies to writes are stored in the retry tables, so an entry must give the same reply each time
+/// it is applied. That is why, at feature levels 1 and 2, ties in a descending range keep their old
+/// order.
 ///
 /// # Errors
 /// As for [`fill`].
@@ -124,8 +127,8 @@ pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budg
     fill(state, range, counts, budget, ties)
 }
 
-/// Answers a range after its check. With `counts`, the answer also counts the entries that don't
-/// fit.
+/// Runs a range read that is already validated. With `counts`, the answer also counts the entries
+/// that don't fit.
 ///
 /// # Errors
 /// If the revision can't be read, or if a `whole` range doesn't fit in the answer.
@@ -151,7 +154,8 @@ fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: T
     Ok(answer)
 }
 
-/// Removes the next key at a past revision from the interval `rest`, and returns it.
+/// Returns the next key of the interval `rest` that existed at a past revision, and shrinks `rest`
+/// to exclude it.
 fn next_at(keyspace: &Keyspace, rest: &mut Interval, revision: Revision, descending: bool) -> Option<PastVersion> {
     if descending {
         let found = keyspace.last_at(rest, revision)?;
@@ -258,7 +262,8 @@ impl Filling<'_> {
         self.answer.keys.push(if self.range.keys_only { version.unpack_key() } else { version.unpack() });
     }
 
-    /// As [`Self::add`]. Reads a version only if the answer includes it or a filter inspects it.
+    /// Adds a past version to the answer, like [`Self::add`]. A spilled version is read back only
+    /// if the answer includes it or a filter needs it.
     fn add_past(
         &mut self,
         keyspace: &Keyspace,
@@ -275,7 +280,8 @@ impl Filling<'_> {
         Ok(space.map_continue(drop))
     }
 
-    /// As [`Self::add`], for a path that isn't a key itself but has keys below it.
+    /// Adds a path to the answer, like [`Self::add`]. The path isn't a key itself, but has keys
+    /// below it.
     fn add_path(&mut self, path: &Bytes) -> ControlFlow<()> {
         if self.has_space(path, || path.len())? {
             self.answer.keys.push(KeyVersion { key: path.clone(), ..KeyVersion::default() });

@@ -22,9 +22,9 @@ pub(crate) fn check_sortable(state: &State, range: &Range) -> Result<(), Refusal
     check_limit("keys to sort", SORT_KEYS_MAX + usize::from(many), SORT_KEYS_MAX)
 }
 
-/// Returns a queue if the range selects exactly its claims, sorted by create revision, which is the
-/// queue's own order. So a client that locks by transaction finds the owner and its predecessor
-/// cheaply, however long the queue is.
+/// Returns a lock's queue if it can answer the range: the range selects exactly the queue's claims,
+/// sorted by create revision, which is the queue's own order. This lets a client that locks with
+/// transactions, as etcd's does, find the owner and its own predecessor cheaply in a long queue.
 fn queue<'a>(state: &'a State, range: &Range) -> Option<&'a Queue> {
     let Select::Span(span) = &range.select else { return None };
     let by_creation = range.sort == Sort::CreateRevision && range.filter.mod_revision == Filter::default().mod_revision;

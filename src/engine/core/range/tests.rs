@@ -45,7 +45,7 @@ fn reads_have_ties_in_the_order_of_keys() {
 /// Within a feature level, replies must not change: members of released versions apply the same
 /// log, and keep the replies.
 #[test]
-fn replies_to_writes_change_with_the_feature_level_alone() {
+fn replies_to_writes_change_only_with_the_feature_level() {
     for (level, expected) in [(2, ["cdba", "cd"]), (3, ["cabd", "ca"])] {
         let mut state = state(level);
         let ranges = || vec![Op::Range(greatest(10)), Op::Range(greatest(2))];

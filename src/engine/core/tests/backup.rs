@@ -61,7 +61,7 @@ fn value(state: &State, revision: u64) -> Result<Bytes, Refusal> {
 }
 
 #[test]
-fn the_revision_jumps_and_tokens_with_it() {
+fn new_tokens_follow_the_revision_jump() {
     let (before, mut state) = (backup(), restored());
     let revision = before.read(&Stats).unwrap().revision;
     assert_eq!(state.read(&Stats).unwrap().revision, revision + JUMP);

@@ -11,7 +11,7 @@ use ringfence_core::{Command, Delete, Entry, Op, Put, Refusal, Request, Span, St
 
 const KEYS: u64 = 7;
 const WRITES: u64 = 6000;
-/// Every eleventh write deletes its key.
+/// Every write whose number is a multiple of this deletes its key.
 const DELETES: u64 = 11;
 
 fn key(number: u64) -> Bytes {

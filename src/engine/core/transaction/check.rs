@@ -15,7 +15,8 @@ use crate::query::Select;
 use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
 
-/// Checks a transaction. One that `only_reads` writes nothing, and its ranges may name revisions.
+/// Validates a transaction. If `only_reads` is true, it must not write, but its ranges may read at
+/// past revisions.
 pub(crate) fn check_txn(txn: &Txn, level: u32, only_reads: bool) -> Result<(), Refusal> {
     let mut checking = Checking { level, only_reads, parts: 0, bytes: 0 };
     checking.txn(txn, 1)?;
@@ -51,7 +52,7 @@ impl Checking {
             if self.level < LEVEL_ETCD {
                 check_distinct(list)?;
             } else if depth == 1 && (list.len() > 1 || matches!(list[..], [Op::Txn(_)])) {
-                // This also covers the writes of nested transactions.
+                // This check for keys that are written twice also covers nested transactions.
                 Writes::of_list(list)?;
             }
         }
@@ -167,9 +168,11 @@ fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The keys written by operations that may run together. Deletions may overlap, since the second
-/// finds nothing. No other operation may write a key that is put. A transaction's two branches may
-/// write the same keys, since only one of them runs.
+/// The keys written by operations that may run together, collected to find conflicts.
+///
+/// A key that is put must not be written by another operation. Deletions may overlap, since the
+/// second finds nothing. A transaction's two branches may write the same keys, since only one of
+/// them runs.
 #[derive(Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
@@ -200,7 +203,8 @@ impl Writes {
         self.puts.len() + self.deletes.len()
     }
 
-    /// Finds a key that one side puts and the other writes. Iterates over the smaller side.
+    /// Finds a key that one of the two sets puts and the other also writes. Iterates over the
+    /// smaller set.
     fn conflict(&self, other: &Self) -> Option<Bytes> {
         let (small, large) = if self.len() < other.len() { (self, other) } else { (other, self) };
         let written = small.puts.iter().find(|key| large.puts.contains(*key) || large.deletes.contains(key));
@@ -208,7 +212,7 @@ impl Writes {
         written.or_else(deleted).cloned()
     }
 
-    /// Returns the union of both sides' writes. Iterates over the smaller side.
+    /// Returns the union of two sets of writes. Iterates over the smaller set.
     fn joined(self, other: Self) -> Self {
         let (small, mut large) = if self.len() < other.len() { (self, other) } else { (other, self) };
         large.puts.extend(small.puts);

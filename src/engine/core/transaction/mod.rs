@@ -27,7 +27,8 @@ pub(crate) use check::check_txn;
 use compare::Comparing;
 use plan::{Plan, Planned, PlannedPut};
 
-/// A tag that identifies a part of the digest, in addition to those of [`Step`] itself.
+/// The tag of the sequential counter in the running hash, in addition to the tags of [`Step`]
+/// itself.
 const TAG_SEQUENTIAL: u8 = 40;
 
 /// The chosen branches of a transaction and its nested ones.
@@ -95,8 +96,8 @@ impl Step<'_> {
             let (revision, results) = self.do_all(choice.ops.iter().copied())?;
             return Ok(Reply::Txn(choice.reply(txn, revision, results)));
         }
-        // Fast path for the usual transaction without nesting: neither list nor reply needs
-        // reshaping.
+        // Fast path for the usual transaction without nesting, whose operations needn't be
+        // flattened.
         let (succeeded, list) = chosen(&mut Comparing::new(self.state), txn)?;
         let (revision, results) = self.do_all(list.iter())?;
         Ok(Reply::Txn(TxnReply { succeeded, revision, results }))
@@ -109,8 +110,8 @@ impl Step<'_> {
     ) -> Result<(Revision, Vec<OpReply>), Refusal> {
         let plan = Plan::of(self.state, ops)?;
         if plan.may_leave_out(self.state) {
-            // Do a dry run to see whether the ranges fit. The clone copies only the parts that are
-            // written.
+            // Do a dry run on a clone, to see whether the ranges fit in the reply. That is cheap,
+            // because the clone copies only the parts that are written.
             Step::new(&mut self.state.clone(), self.wall_ms).carry_out(&plan)?;
         }
         self.carry_out(&plan)
@@ -125,7 +126,8 @@ impl Step<'_> {
         let mut budget = Budget(plan.range_bytes_max);
         let mut draft = self.draft();
         let mut results = Vec::with_capacity(plan.ops.len());
-        // The queues that claims left or joined. Each is settled once, after all operations.
+        // Collect the queues that claims left or joined, so that their waiters are granted once,
+        // after all operations.
         let mut queues = BTreeSet::new();
         for op in &plan.ops {
             results.push(match op {
@@ -165,8 +167,8 @@ impl Step<'_> {
             PutEnd::Keep => {}
             PutEnd::AfterMs(after_ms) => self.set_end(key, Some(after_ms)),
         }
-        // Copy the key: the retry table may keep the reply, and the request's key would keep its
-        // whole entry in memory.
+        // Put a copy of the key in the reply. The retry table may keep the reply, and the request's
+        // own key is a slice that would keep the whole log entry in memory.
         let key = draft.last_key().unwrap_or_else(|| key.clone());
         if let Some(session) = session.filter(|_| joins) {
             queues.extend(self.join_by_put(&key, session, draft.revision));

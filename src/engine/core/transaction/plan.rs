@@ -44,7 +44,7 @@ pub(super) struct PlannedPut<'a> {
     /// The session that the key will be bound to.
     pub session: Option<SessionId>,
     pub before: Option<PackedVersion>,
-    /// The put creates a claim.
+    /// Whether the put creates a claim.
     pub joins: bool,
 }
 
@@ -53,16 +53,16 @@ struct Planning<'s, 'a, I> {
     state: &'s State,
     sequential: u64,
     list: I,
-    /// The keys that are put and the intervals that are deleted, which a sequential key must avoid.
-    /// Collected at the first sequential put.
+    /// The keys that the transaction puts and the intervals that it deletes, with which a
+    /// sequential key must not collide. `None` until the first sequential put needs them.
     written: Option<(BTreeSet<&'a Bytes>, Vec<Interval>)>,
     /// The net change in each session's number of keys.
     bonds: BTreeMap<SessionId, i64>,
     deleted: usize,
     /// The spans of earlier deletions, in which a later deletion finds nothing.
     deleted_spans: IntervalSet,
-    /// The queues that get a claim. Each may get only one, because the revision identifies the
-    /// claim.
+    /// The queues to which the transaction adds a claim. It may add only one to each, because a
+    /// claim is identified by its revision.
     joined: BTreeSet<Bytes>,
     /// Bytes of the previous versions that the reply will hold.
     prev_bytes: u64,
@@ -97,7 +97,7 @@ impl<'a> Plan<'a> {
                     check_may_end(state, &end.key)?;
                     Planned::End(end)
                 }
-                // The list already holds a nested transaction's operations.
+                // Skip nested transactions: their operations were already flattened into this list.
                 Op::Txn(_) => continue,
             });
         }
@@ -272,7 +272,8 @@ fn ends_with_session(key: &[u8]) -> Refusal {
     Refusal::InvalidArgument(format!("key {} ends with its session, and can't have an end of its own", readable(key)))
 }
 
-/// Checks that a put may overwrite a key, if the key is a claim or the put wants to create one.
+/// Checks that a put may overwrite the existing key, in case that key is a claim or the put wants
+/// to create a claim.
 fn check_claim_before(put: &Put, session: Option<SessionId>, before: &PackedVersion) -> Result<(), Refusal> {
     match (before.is_claim(), put.claim) {
         (true, PutClaim::Refuse) => refuse_claim(before),

@@ -28,7 +28,7 @@ pub mod permission {
 pub enum Identity {
     /// Every caller.
     Anyone,
-    /// An address, or with a number of leading bits, a network.
+    /// An IP address, or a network if a prefix length is given.
     Network(IpAddr, Option<u8>),
     /// A name with its scheme, such as `digest:alice:HASH`. It matches only itself.
     Named(String),
@@ -47,7 +47,7 @@ impl Identity {
         common >= bits.map_or(all, u32::from)
     }
 
-    /// Bytes of a name without its scheme.
+    /// Returns the length of a named identity without its scheme, or 0 for other identities.
     pub fn id_bytes(&self) -> usize {
         let Self::Named(name) = self else { return 0 };
         name.split_once(':').map_or(name.len(), |(_, id)| id.len())
@@ -104,17 +104,17 @@ impl Acl {
     }
 }
 
-/// The ACLs before and after a change of one node. They decide who may be notified, and count in
-/// quotas.
+/// The ACLs before and after a change of one node. They decide which watchers may be notified, and
+/// their size counts against quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeChange {
     /// The revision that created, set or deleted the node, or set its ACL.
     pub revision: Revision,
     /// The node's key.
     pub key: Bytes,
-    /// Its ACL before the revision; open if it didn't exist.
+    /// The node's ACL before the revision; the open ACL if the node didn't exist.
     pub before: Acl,
-    /// Its ACL after the revision; open if it doesn't exist.
+    /// The node's ACL after the revision; the open ACL if the node was deleted.
     pub after: Acl,
     /// The parent's ACL when the node was created or deleted. It has no entries if the revision
     /// deleted the parent first.

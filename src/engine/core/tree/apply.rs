@@ -20,7 +20,7 @@ use crate::refusal::Refusal;
 use crate::state::State;
 use crate::step::Step;
 
-/// Tags in the digest.
+/// Tags that identify each kind of effect in the running hash.
 mod tag {
     pub const NODE: u8 = 70;
     pub const CHILD_DELETED: u8 = 71;
@@ -124,7 +124,8 @@ impl State {
         if self.nodes.reserves(key) { Err(reserved(key)) } else { Ok(()) }
     }
 
-    /// Refuses to delete these distinct keys, if a node among them has a child that stays.
+    /// Refuses to delete these keys if that would orphan a node: one of them has a child that isn't
+    /// deleted too. The keys must be distinct.
     pub(crate) fn refuse_orphans<'a>(&self, deleted: impl Iterator<Item = &'a Bytes> + Clone) -> Result<(), Refusal> {
         let mut nodes = deleted.filter(|key| self.nodes.reserves(key));
         let mut leaving = BTreeMap::<&[u8], u64>::new();

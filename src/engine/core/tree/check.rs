@@ -1,5 +1,5 @@
-//! Checks a [`Tree`] against the limits. Paths are checked in the plan, since a bad one is a
-//! failure of its operation.
+//! Checks a [`Tree`] command against the limits. Paths are checked later, in the plan, because a
+//! bad path is reported as the failure of one operation, not as a refusal of the command.
 
 use super::acl::Acl;
 use super::command::{Action, Lifetime, Tree, TreeOp};

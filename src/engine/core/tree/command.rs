@@ -17,8 +17,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Whether this is an admin's repair, which bypasses the ACLs. Unlike the admin, a superuser
-    /// among the tree's own clients has a session.
+    /// Whether this is an admin's repair, which bypasses the ACLs. A ZooKeeper client can be a
+    /// superuser too, but it always has a session, and an admin doesn't.
     pub fn is_repair(&self) -> bool {
         self.session.is_none() && self.ids.contains(&Identity::Superuser)
     }
@@ -45,13 +45,13 @@ pub struct TreeOp {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Creates the root, `/`. Fails with [`NodeError::Exists`] if the root exists, and with
-    /// [`NodeError::HasChildren`] if ordinary keys are in its place.
+    /// [`NodeError::HasChildren`] if ordinary keys already occupy the tree's part of the keyspace.
     Found,
     /// Creates a node. Needs CREATE on the parent.
     Create {
-        /// Its data.
+        /// The node's data.
         data: Option<Bytes>,
-        /// Its ACL.
+        /// The node's ACL.
         acl: Acl,
         /// When the node is deleted automatically.
         lifetime: Lifetime,
@@ -61,30 +61,31 @@ pub enum Action {
     },
     /// Deletes a node without children. Needs DELETE on the parent.
     Delete {
-        /// The expected [`Stat::version`], or any.
+        /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
     /// Sets the data. Needs WRITE.
     SetData {
         /// The new data.
         data: Option<Bytes>,
-        /// The expected [`Stat::version`], or any.
+        /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
     /// Sets the ACL. Needs ADMIN.
     SetAcl {
         /// The new ACL.
         acl: Acl,
-        /// The expected [`Stat::acl_version`], or any.
+        /// The expected [`Stat::acl_version`]; `None` accepts any.
         version: Option<u32>,
     },
     /// Fails unless the node exists. Needs READ.
     Check {
-        /// The expected [`Stat::version`], or any.
+        /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
-    /// Creates or overwrites a node with its counters, regardless of ACLs. The parent's number of
-    /// creates stays, since it is imported too. An unchanged node causes no event.
+    /// Creates or overwrites a node with the given counters, regardless of ACLs. The parent's count
+    /// of created children isn't changed, since it is imported too. A node that stays the same
+    /// causes no event.
     Import(Box<Imported>),
 }
 
@@ -125,20 +126,21 @@ pub enum Lifetime {
     Persistent,
     /// The node is deleted when [`Tree::session`] ends. It can't have children.
     Ephemeral,
-    /// The node is deleted [`crate::limits::CONTAINER_END_MS`] after its last child.
+    /// The node is deleted [`crate::limits::CONTAINER_END_MS`] after its last child was deleted.
     Container,
-    /// The node is deleted this many milliseconds after its last child.
+    /// The node is deleted this many milliseconds after its last child was deleted.
     ContainerMs(u64),
-    /// The node is deleted after this many milliseconds without children and without new data.
+    /// The node is deleted once it has had no children and no change of its data for this many
+    /// milliseconds.
     TtlMs(u64),
 }
 
 /// A node imported from another system. See [`Stat`] for the counters and times.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Imported {
-    /// Its data.
+    /// The node's data.
     pub data: Option<Bytes>,
-    /// Its ACL.
+    /// The node's ACL.
     pub acl: Acl,
     /// The node's lifetime. It can't be ephemeral, because sessions can't be imported.
     pub lifetime: Lifetime,
@@ -146,43 +148,45 @@ pub struct Imported {
     pub version: u32,
     /// The ACL's version.
     pub acl_version: u32,
-    /// The number of its next sequential child.
+    /// The number of children ever created, which is also the number of the next sequential child.
     pub creates: u64,
-    /// The time of its creation.
+    /// The node's creation time.
     pub created_wall_ms: u64,
-    /// The time at which its data was set.
+    /// The time at which the node's data was last set.
     pub modified_wall_ms: u64,
 }
 
 /// A node's counters and times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stat {
-    /// The revision that created it; 0 for the root.
+    /// The revision that created the node; 0 for the root.
     pub create_revision: Revision,
-    /// The revision that last set its data.
+    /// The revision that last set the node's data.
     pub mod_revision: Revision,
-    /// The revision that last created or deleted a child; at first, the one that created the node.
+    /// The revision that last created or deleted a child. Initially it is the revision that created
+    /// the node.
     pub children_revision: Revision,
-    /// The leader's wall clock at its creation, in milliseconds since 1970.
+    /// The leader's wall clock when the node was created, in milliseconds since 1970.
     pub created_wall_ms: u64,
-    /// The leader's wall clock when its data was last set.
+    /// The leader's wall clock when the node's data was last set.
     pub modified_wall_ms: u64,
-    /// How often its data was set. Wraps around.
+    /// How often the node's data was set. Wraps around.
     pub version: u32,
-    /// How often its ACL was set. Wraps around.
+    /// How often the node's ACL was set. Wraps around.
     pub acl_version: u32,
     /// How many children were ever created.
     pub creates: u64,
-    /// How many children it has.
+    /// The current number of children.
     pub children: u64,
-    /// The length of its data.
+    /// The length of the node's data, in bytes.
     pub data_bytes: u64,
-    /// The owner of an ephemeral node.
+    /// The session that owns the node, if it is ephemeral.
     pub session: Option<SessionId>,
 }
 
-/// The reply to a [`Tree`]. A failure is a reply, not a refusal, since it tells the caller about
-/// the state: the caller's next read must be at least as new.
+/// The reply to a [`Tree`] command. A failed operation is a reply and not a refusal, because it
+/// needs a revision: the failure reveals something about the state, so the caller's next read must
+/// be at least as new.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreeReply {
     /// The revision that the command made, or at which it failed.
@@ -196,14 +200,14 @@ pub struct TreeReply {
 pub struct Done {
     /// The path of a created node; empty for other operations.
     pub path: Bytes,
-    /// The node right after it was created or set; zeros for other operations.
+    /// The node's counters right after it was created or set; all zeros for other operations.
     pub stat: Stat,
 }
 
 /// The first operation that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Its index.
+    /// The operation's index in the command.
     pub op: usize,
     /// The cause.
     pub error: NodeError,

@@ -3,12 +3,12 @@
 //! Node `/a/b` is the key `zk/a/b`. The root has the key `zk` only once it has data. A
 //! [`NodeRecord`] stores the parts of a node that its key can't; a plain leaf needs none.
 //!
-//! Invariants, once the tree is founded:
+//! Invariants, once the root has been created (the tree is "founded"):
 //!
 //! - The root has a record. Every other record belongs to a live key below `zk/`.
 //! - Every key below `zk/` has a parent that isn't ephemeral, whose record counts it.
 //! - Only a [`Tree`] command puts these keys. Other commands may delete whole subtrees.
-//! - Only a container or TTL node without children has an end.
+//! - Only a container or TTL node without children has an expiry time.
 //!
 //! Read in this order: `command`, `path`, `acl`; `records`; `plan`, `apply`; `query`.
 

@@ -1,6 +1,7 @@
 //! Runs a [`Tree`]'s operations on an overlay, so that a failure leaves the state unchanged.
 //!
-//! The order of an operation's checks decides which error a client gets, and is ZooKeeper's.
+//! Each operation makes its checks in the same order as ZooKeeper, because that order decides which
+//! error a client gets.
 
 use std::collections::BTreeMap;
 
@@ -18,14 +19,15 @@ use crate::state::State;
 /// A node's state after the operations planned so far.
 pub(super) struct Planned {
     pub key: Bytes,
-    /// `None` if it doesn't exist.
+    /// The node; `None` if it doesn't exist.
     pub node: Option<NodeView>,
-    /// The index of the operation that orders the node's event among the others: its last creation
-    /// or deletion, or else the first change of its data. `None` if the key stays as it is.
+    /// The index of the operation that determines where the node's event goes in the revision's
+    /// order: the node's last creation or deletion, or else the first change of its data. `None` if
+    /// the node's key isn't written.
     pub written_by: Option<usize>,
     /// Whether to restart the expiry timer of a container or TTL node.
     pub restarts_end: bool,
-    /// The node's ACL in the state.
+    /// The node's ACL before the command.
     pub acl_before: Acl,
     /// The parent's ACL at the node's creation, if the plan creates it.
     pub parent_acl: Acl,
@@ -35,10 +37,10 @@ pub(super) struct Planned {
 pub(super) struct Plan {
     pub nodes: Vec<Planned>,
     pub results: Vec<Done>,
-    /// How many more nodes the command's session owns afterwards.
+    /// The net change in the number of ephemeral nodes that the command's session owns.
     pub owned: isize,
-    /// Bytes of the ACLs that the operations checked or deleted. Above its limit, the plan is
-    /// incomplete and must be refused.
+    /// Bytes of the ACLs that the operations checked or deleted. If this exceeds its limit,
+    /// planning has stopped early, and the command must be refused.
     pub acl_bytes: usize,
 }
 
@@ -226,8 +228,8 @@ impl Overlay<'_> {
         })
     }
 
-    /// Returns the index of the path's parent in the plan. The parent of `/` is the root, since
-    /// that path may be the prefix of a sequential node.
+    /// Returns the index of the path's parent in the plan. The path `/` gets the root as parent,
+    /// because it may be the prefix of a sequential child of the root.
     fn parent(&mut self, path: &[u8]) -> usize {
         self.place(key_of(before_last_slash(path).unwrap_or_default()))
     }

@@ -18,11 +18,11 @@ pub struct Node<'a>(pub &'a [u8]);
 /// A node, as readers see it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeView {
-    /// Its data; `None` is null.
+    /// The node's data; `None` is ZooKeeper's null, which differs from empty data.
     pub data: Option<Bytes>,
-    /// Its counters and times.
+    /// The node's counters and times.
     pub stat: Stat,
-    /// Its ACL.
+    /// The node's ACL.
     pub acl: Acl,
     /// When the node is deleted automatically.
     pub lifetime: Lifetime,
@@ -95,7 +95,7 @@ impl Query for Children<'_> {
             match version.key()[prefix_bytes..].iter().position(|&byte| byte == b'/') {
                 None => keys.push(version.clone()),
                 Some(slash) => {
-                    // "0" follows "/", so this skips the child's subtree.
+                    // "0" follows "/" in byte order, so this skips the child's subtree.
                     rest.start = [&version.key()[..prefix_bytes + slash], b"0"].concat().into();
                     found = state.keyspace.scan(&rest);
                 }

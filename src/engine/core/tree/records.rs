@@ -27,9 +27,11 @@ pub struct NodeRecord {
     pub children_revision: Revision,
     /// The node's creation time. Its key only stores the time of the last change.
     pub created_wall_ms: u64,
-    /// For imported data, the time at which it was set in its source; 0 if the key's time applies.
+    /// If the node's data was imported, the time at which it was set in the source system. If 0,
+    /// the key's own write time applies.
     pub imported_wall_ms: u64,
-    /// The node's data version minus the number of times its key was overwritten. Wraps around.
+    /// The offset from the number of times that the node's key was overwritten to the node's data
+    /// version. Wraps around.
     pub version_ahead: u32,
     /// How often the ACL was set.
     pub acl_version: u32,
@@ -37,19 +39,20 @@ pub struct NodeRecord {
     pub acl: Acl,
     /// When the node is deleted automatically.
     pub lifetime: Lifetime,
-    /// The data is null.
+    /// Whether the data is null rather than empty.
     pub is_null: bool,
 }
 
 impl NodeRecord {
-    /// Returns the record of a node that has none stored.
+    /// Returns the default record for a node that has no stored record, derived from its key.
     pub(super) fn implied<B>(key: &KeyVersion<B>) -> Self {
         let lifetime = if key.session.is_some() { Lifetime::Ephemeral } else { Lifetime::Persistent };
         Self { children_revision: key.create_revision, created_wall_ms: key.wall_ms, lifetime, ..Self::default() }
     }
 }
 
-/// A record with the node's number of children, which a restore counts anew.
+/// A record with the node's number of children. Snapshots don't store that number: a restore
+/// recounts it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counted {
     pub record: NodeRecord,
@@ -57,7 +60,8 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    /// Returns how long the node lives if nothing changes, or `None` if it stays.
+    /// Returns the delay after which the node expires if nothing changes, or `None` if it doesn't
+    /// expire.
     pub fn ends_after_ms(&self) -> Option<u64> {
         match self.record.lifetime {
             _ if self.children > 0 => None,
@@ -73,11 +77,13 @@ impl Counted {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Records {
     by_key: OrdMap<Bytes, Arc<Counted>>,
-    /// Equal ACLs share memory. The number says how many records have each.
+    /// The distinct ACLs, each with the number of records that use it. Records with equal ACLs
+    /// share one allocation.
     acls: OrdMap<Acl, u64>,
     /// The number of nodes, excluding the root.
     pub descendants: u64,
-    /// Approximate bytes. A shared ACL counts for each record, since snapshots repeat it.
+    /// Approximate memory use, in bytes. A shared ACL counts once for each record, since snapshots
+    /// repeat it.
     pub memory: u64,
 }
 
@@ -120,7 +126,8 @@ impl Records {
         before.record.acl.clone()
     }
 
-    /// Counts a deleted child. Returns `None` if the parent was deleted first.
+    /// Updates the parent's record after a child was deleted. Returns `None` if the parent was
+    /// deleted first.
     pub fn child_deleted(&mut self, parent: &[u8], revision: Revision) -> Option<&Counted> {
         let parent = Arc::make_mut(self.by_key.get_mut(parent)?);
         parent.children -= 1;
@@ -155,7 +162,7 @@ impl Records {
     /// Returns the same records, with the children counted from the keys.
     ///
     /// # Errors
-    /// The records and keys aren't a tree.
+    /// If the records and keys don't form a valid tree.
     pub fn recounted(&self, keyspace: &Keyspace) -> Result<Self, String> {
         let mut recounted = Self::default();
         if !self.is_founded() {

@@ -25,9 +25,9 @@ use versions::Versions;
 /// Past versions, indexed by key and by revision. Clones share structure.
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
-    /// Each key's replaced versions and tombstones, oldest first. The lists are behind an `Arc`,
-    /// because the first write after a clone copies a whole map node, with the lists of all its
-    /// keys.
+    /// Each key's replaced versions and tombstones, oldest first. Each list is in an `Arc` to keep
+    /// writes cheap: after the map was cloned, a write copies a whole node of the map, which would
+    /// otherwise copy the lists of all keys in that node.
     by_key: OrdMap<Bytes, Arc<Versions>>,
     /// The revisions after the compacted one, oldest first.
     revisions: Vector<RevisionVersions>,
@@ -36,7 +36,8 @@ pub(super) struct History {
     spills: Spills,
 }
 
-/// Bytes of memory per version in a frequently written key's history, excluding key and value.
+/// The memory overhead of one version in the history, excluding key and value, for a key that is
+/// written often.
 const VERSION_BYTES: u64 = 128;
 
 /// The versions that one revision made, tombstones included.
@@ -152,8 +153,8 @@ impl History {
         }
     }
 
-    /// Returns the revision to compact to, so that later changes take at most `bytes_max`. It drops
-    /// at most `revisions_max` revisions.
+    /// Returns the revision to compact to, so that the remaining history takes at most `bytes_max`.
+    /// It is at most `revisions_max` revisions from the oldest.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         let mut left = self.bytes;
         let too_many = self.revisions.iter().take(revisions_max).take_while(|revision| {
@@ -258,7 +259,8 @@ impl History {
         batch.versions.len() > 0
     }
 
-    /// Replaces a version with `other` in both indexes, where it is still present.
+    /// Replaces a version with `other` in the index by key and in the index by revision, if it is
+    /// still in them.
     fn replace(&mut self, version: &PastVersion, other: &PastVersion) {
         let revision = version.mod_revision();
         if let Some(versions) = self.by_key.get_mut(version.key())

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::command::Revision;
 use crate::keyspace::packed::{NUMBERS_BYTES_MAX, PackedVersion, put_varint, take_varint};
 
-/// Marks a stub. It shares the flags byte of packed versions.
+/// The flag that marks a stub, in the flags byte of a packed version.
 const FLAG_SPILLED: u8 = 8;
 
 /// A complete version, or the stub of a spilled one.

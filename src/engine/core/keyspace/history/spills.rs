@@ -12,7 +12,7 @@ use crate::keyspace::packed::PackedVersion;
 use crate::refusal::Refusal;
 use crate::spill::Spill;
 
-/// A checksum precedes each spilled version, so that wrong bytes are never mistaken for it.
+/// The size of the checksum before each spilled version, which detects corrupt or misplaced data.
 pub(super) const CHECKSUM_BYTES: usize = size_of::<u64>();
 
 /// Spills that are still needed, the oldest first.
@@ -26,7 +26,8 @@ pub(super) struct Spills {
 #[derive(Clone, Debug)]
 struct NeededSpill {
     number: u64,
-    /// All versions in the spill were replaced by this revision, so only earlier revisions need it.
+    /// All versions in the spill were replaced at or before this revision, so only reads at earlier
+    /// revisions need the spill.
     until: Revision,
     spill: Arc<dyn Spill>,
 }

@@ -11,7 +11,7 @@ use imbl::Vector;
 use super::PastVersion;
 use crate::command::Revision;
 
-/// The longest plain list. Copying it takes a microsecond.
+/// Maximum length of a plain list. Copying a list of this length takes a microsecond.
 const SHORT_MAX: usize = 256;
 
 /// One key's past versions, in a plain or a persistent list.

@@ -68,7 +68,7 @@ fn counted_entries(state: &mut State, entries: &[Entry]) {
     }
 }
 
-/// Like [`counted_entries`], for reads.
+/// Runs the reads. As with [`counted_entries`], only instructions inside this function are counted.
 #[inline(never)]
 fn counted_reads(state: &State, reads: &[Range]) {
     for read in reads {

@@ -67,7 +67,8 @@ proptest! {
         let may = |key: &Bytes| {
             rules.iter().any(|rule| contains(&rule.span, key) && if write { rule.rights.write } else { rule.rights.read })
         };
-        // A forbidden stretch can only begin where the range begins, or where a rule ends.
+        // A run of forbidden keys can only begin at the range's start or at the end of a rule, so
+        // checking those keys is enough.
         let mut keys: Vec<Bytes> = rules.iter().filter_map(|rule| edges(&rule.span).1).collect();
         keys.push(edges(&asked).0);
         let expected = keys.iter().filter(|key| contains(&asked, key)).all(may);

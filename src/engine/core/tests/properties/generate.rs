@@ -1,5 +1,5 @@
-//! Generates random entries over so few sessions, keys and names that they collide, with times near
-//! a TTL. An occasional number is arbitrary, because a log can hold anything.
+//! Generates random entries. They use few sessions, keys and names, so that commands collide, and
+//! time steps close to a TTL. Some numbers are arbitrary, because a log can hold anything.
 
 use bytes::Bytes;
 use proptest::collection::vec;

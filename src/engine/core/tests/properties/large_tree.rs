@@ -85,7 +85,7 @@ fn a_backup_needs_level_4_only_for_a_node_that_level_3_refuses() {
 }
 
 #[test]
-fn a_closed_session_with_many_nodes_ends_in_parts_also_after_a_restore() {
+fn a_closed_session_with_many_nodes_ends_over_several_entries_even_after_a_restore() {
     let mut zk = Connection::at(4);
     assert_eq!(zk.write(nodes(0..2 * DELETE_KEYS_MAX + 5, 1)), Ok(true));
     assert_eq!(deleted(&zk.send(Command::CloseSession { id: SESSION })), DELETE_KEYS_MAX);
@@ -102,7 +102,7 @@ fn a_closed_session_with_many_nodes_ends_in_parts_also_after_a_restore() {
 }
 
 #[test]
-fn long_paths_make_the_parts_of_an_expiry_smaller() {
+fn long_paths_make_each_entry_expire_fewer_nodes() {
     let (mut zk, name_bytes) = (Connection::at(4), limits::at(4).path_bytes_max - 1);
     let part = DELETE_KEYS_MAX.div_ceil(1 + name_bytes / DELETE_KEY_BYTES);
     assert_eq!((zk.write(nodes(0..50, name_bytes)), zk.write(nodes(50..100, name_bytes))), (Ok(true), Ok(true)));

@@ -1,5 +1,5 @@
-//! Random logs of feature level 3: nodes and keys with ends, among the commands of lower levels.
-//! `released-3.hashes` depends on these strategies, so they never change.
+//! Random logs of feature level 3: tree nodes and expiring keys, among the commands of lower
+//! levels. `released-3.hashes` depends on these strategies, so they never change.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -79,7 +79,7 @@ fn tree() -> impl Strategy<Value = Command> {
         .prop_map(|(session, ids, ops)| Command::Tree(Tree { session, ids, ops }))
 }
 
-/// Transactions on keys with ends, and on the keys of nodes.
+/// Generates transactions on expiring keys, and on the keys of tree nodes.
 fn txn() -> impl Strategy<Value = Command> {
     let key = || prop_oneof![select(&["a", "b"][..]).prop_map(Bytes::from), path().prop_map(|path| key_of(&path))];
     let end = prop_oneof![Just(PutEnd::Never), Just(PutEnd::Keep), end_ms().prop_map(PutEnd::AfterMs)];
@@ -105,8 +105,8 @@ fn on_nodes(ops: Vec<TreeOp>) -> Command {
     Command::Tree(Tree { session: Some(ATTACHED), ids: Vec::new(), ops })
 }
 
-/// Builds a log that founds the tree, then has one entry for each step of the clock with its
-/// commands. The attached session numbers its writes, as a connection does.
+/// Builds a log that creates the tree's root, and then has one entry for each item of `steps`: a
+/// clock advance with its commands. The attached session numbers its writes, as a connection does.
 fn log(steps: Vec<(u64, Vec<Command>)>) -> Vec<Entry> {
     let found = on_nodes(vec![TreeOp { path: "/".into(), action: Action::Found }]);
     let founding = (0, vec![Command::RaiseLevel { level: 3 }, open(), found]);
@@ -139,8 +139,8 @@ pub fn entries() -> impl Strategy<Value = Vec<Entry>> {
     vec((step_ms, vec(command, 1..4)), 10..40).prop_map(log)
 }
 
-/// Reaches the limits that level 4 changes: the operations of one request, the nodes of a session,
-/// and the long keys that one entry removes.
+/// Builds a log that reaches the limits that level 4 changes: operations per request, nodes per
+/// session, and long keys deleted per entry.
 pub fn at_the_limits() -> Vec<Entry> {
     let create = |name: &str, count: usize, lifetime| {
         let action = Action::Create { data: None, acl: Acl::default(), lifetime, sequential: true };

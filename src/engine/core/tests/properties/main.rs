@@ -81,7 +81,7 @@ proptest! {
     /// Writing and restoring a snapshot at any point changes neither the state, nor later outcomes,
     /// nor the hash. Two replicas that apply the same entries have the same hash.
     #[test]
-    fn a_restored_state_goes_on_as_the_original(entries in logs(1..40), cut in any::<prop::sample::Index>()) {
+    fn a_restored_state_behaves_like_the_original(entries in logs(1..40), cut in any::<prop::sample::Index>()) {
         let (before, after) = entries.split_at(cut.index(entries.len()));
         let mut original = State::default();
         let mut replica = State::default();

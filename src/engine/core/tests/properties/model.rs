@@ -79,7 +79,7 @@ impl Model {
         self.maps.last_key_value().unwrap().1
     }
 
-    /// Sequential keys only grow.
+    /// Checks that the numbers of sequential keys only grow.
     fn follow_sequential(&mut self, outcome: &Outcome) {
         for change in &outcome.changes {
             for event in change.events.iter().filter(|event| event.kind() == EventKind::Put) {
@@ -131,7 +131,8 @@ impl Model {
         }
     }
 
-    /// The owners are the previous ones, plus the granted claims, minus the ended ones.
+    /// Checks that the owners are the previous owners, plus the granted claims, minus the ended
+    /// claims.
     fn compare_grants(&self, owners: &BTreeMap<Bytes, Vec<u64>>, outcome: &Outcome) {
         let ended: BTreeSet<_> = outcome.ended.iter().map(|ended| (&ended.name, ended.token)).collect();
         let names: BTreeSet<_> = self.owners.keys().chain(owners.keys()).collect();
@@ -151,7 +152,8 @@ impl Model {
         assert!(outcome.queues.is_sorted_by(|one, next| one < next));
     }
 
-    /// Every revision that wasn't compacted can still be read, and the changes since are all there.
+    /// Checks that every revision that wasn't compacted can still be read, and that no change since
+    /// the compacted revision is missing.
     pub fn compare_history(&self, state: &State) {
         let compacted = stats(state).compacted;
         for (revision, map) in self.maps.iter().skip(1) {

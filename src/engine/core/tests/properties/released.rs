@@ -1,7 +1,10 @@
-//! A log of a closed feature level gives the same results as in its release, down to each refusal:
-//! members replay such logs, and apply them beside older members. `released.hashes` has the results
-//! of 628441e, `released-2.hashes` those of 72fe5b4, and `released-3.hashes` those of c3e6907. They
-//! never change, and neither do the strategies that make the logs.
+//! Checks that logs of released feature levels give exactly the same results as in their release,
+//! including each refusal. That matters because members replay such logs, and apply them beside
+//! older members.
+//!
+//! `released.hashes` has the results of 628441e, `released-2.hashes` those of 72fe5b4, and
+//! `released-3.hashes` those of c3e6907. Never change those files, or the strategies that generate
+//! the logs.
 
 use std::fmt::Write as _;
 
@@ -76,7 +79,7 @@ fn refused() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// A log of such commands, half of them numbered.
+/// Generates a log of the commands from `refused`. Half of the requests have a sequence number.
 fn refused_entries() -> impl Strategy<Value = Vec<Entry>> {
     let request = (refused(), prop::option::of((1..3_u64, 1..6_u64)));
     vec((0..300_u64, vec(request, 1..4)), 5..25).prop_map(|entries| {
@@ -110,7 +113,7 @@ fn many_keys() -> Vec<Entry> {
     commands.into_iter().map(|command| Entry { requests: vec![command.into()], ..Entry::default() }).collect()
 }
 
-/// All logs, each with levels as the first release knew them.
+/// Returns all logs for the first release, using only the feature levels that it knew.
 fn logs() -> Vec<Vec<Entry>> {
     let mut runner = TestRunner::deterministic();
     let (any, refused) = (generate::entries(1..60), refused_entries());
@@ -211,8 +214,8 @@ fn stats(out: &mut String, state: &State) {
     writeln!(out, "{bytes} {history_bytes} {hash} {level}").unwrap();
 }
 
-/// Formats one line per log: its index, how much of it was refused, and a hash of all its results,
-/// also after a snapshot.
+/// Formats one line per log: its index, how many of its requests were refused, and a hash of all
+/// its results, including those after a snapshot.
 fn lines(logs: &[Vec<Entry>]) -> String {
     let mut lines = String::new();
     for (at, log) in logs.iter().enumerate() {
@@ -235,17 +238,17 @@ fn lines(logs: &[Vec<Entry>]) -> String {
 }
 
 #[test]
-fn logs_from_before_level_2_give_what_they_gave() {
+fn logs_from_before_level_2_match_their_released_results() {
     assert_same(include_str!("released.hashes"), &lines(&logs()));
 }
 
 #[test]
-fn logs_of_level_2_give_what_they_gave() {
+fn logs_of_level_2_match_their_released_results() {
     assert_same(include_str!("released-2.hashes"), &lines(&logs_of_level_2()));
 }
 
 #[test]
-fn logs_of_level_3_give_what_they_gave() {
+fn logs_of_level_3_match_their_released_results() {
     assert_same(include_str!("released-3.hashes"), &lines(&logs_of_level_3()));
 }
 

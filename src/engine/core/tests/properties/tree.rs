@@ -1,5 +1,5 @@
-//! The tree behaves like a plain map of whole nodes, with native deletions, expiry and snapshots in
-//! between. Also: it copes with large directories.
+//! Compares the tree with a model, a plain map of nodes, under tree operations, native deletions,
+//! expiry and snapshots. Also tests nodes with very many children.
 
 use std::collections::BTreeMap;
 
@@ -17,13 +17,13 @@ use ringfence_core::{Command, Delete, Entry, Op, OpenSession, Refusal, Reply, Se
 use crate::{records, stats};
 
 const SESSION: SessionId = SessionId(1);
-/// `/a-b` sorts between `/a` and its children.
+/// The paths to generate. `/a-b` is included because it sorts between `/a` and its children.
 const PATHS: [&str; 8] = ["/", "/a", "/a", "/a-b", "/a/b", "/a/b", "/a/c", "/a/b/c"];
 
 #[derive(Clone, Default)]
 struct Model {
     nodes: BTreeMap<String, NodeView>,
-    /// The time of each node's last change that postpones its expiry.
+    /// For each node, the time of the last change that restarted its expiry timer.
     touched_ms: BTreeMap<String, u64>,
     revision: u64,
     clock_ms: u64,
@@ -160,7 +160,8 @@ impl Model {
 #[derive(Clone, Debug)]
 enum Input {
     Multi(Vec<TreeOp>),
-    /// A multi without the operations that would fail, since few long multis succeed by chance.
+    /// A multi from which the operations that would fail are removed, since few long random multis
+    /// would succeed.
     GoodMulti(Vec<TreeOp>),
     DeleteKeys {
         path: &'static str,
@@ -308,7 +309,7 @@ fn a_parent_counts_and_lists_100_000_children_after_a_restore() {
 }
 
 #[test]
-fn a_restore_ends_attached_sessions_and_keeps_ends() {
+fn a_restore_ends_attached_sessions_and_keeps_expiry_times() {
     let mut state = founded();
     let kind = ringfence_core::SessionKind::Attached;
     create(&mut state, 1, Lifetime::TtlMs(700), |_| "/ttl".to_owned()).unwrap();

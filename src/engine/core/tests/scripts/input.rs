@@ -240,7 +240,8 @@ fn release(args: &mut Words<'_>) -> Parsed<Command> {
     Ok(Command::Release { name: bytes(word(args)?), session, which })
 }
 
-/// Each argument is one part: `"if version a = 1"`, `"then put a 1"`, `"else get a"`.
+/// Parses a transaction. Each argument is one part: `"if version a = 1"`, `"then put a 1"`,
+/// `"else get a"`.
 fn txn(args: &mut Words<'_>) -> Parsed<Txn> {
     txn_parts(std::iter::from_fn(|| args.next_pos()))
 }
