@@ -22,10 +22,10 @@ pub struct Database<R> {
 /// An element of a page.
 struct Element<'a> {
     key: &'a [u8],
-    what: What<'a>,
+    what: Content<'a>,
 }
 
-enum What<'a> {
+enum Content<'a> {
     /// A child page.
     Page(u64),
     Value(&'a [u8]),
@@ -87,7 +87,7 @@ impl<R: Read + Seek> Database<R> {
     pub fn for_each(&mut self, bucket: &str, mut each: impl FnMut(&[u8], &[u8]) -> io::Result<()>) -> io::Result<()> {
         let mut found = None;
         self.walk(self.meta.root, &mut |element| {
-            if let What::Bucket(place) = element.what
+            if let Content::Bucket(place) = element.what
                 && element.key == bucket.as_bytes()
             {
                 found = Some(place.to_vec());
@@ -96,7 +96,7 @@ impl<R: Read + Seek> Database<R> {
         })?;
         let Some(place) = found else { return Ok(()) };
         let mut each = |element: &Element<'_>| match element.what {
-            What::Value(value) => each(element.key, value),
+            Content::Value(value) => each(element.key, value),
             _ => Ok(()),
         };
         match number64(&place, 0) {
@@ -126,7 +126,7 @@ impl<R: Read + Seek> Database<R> {
         let mut below = Vec::new();
         for element in elements(&page) {
             let element = element.ok_or_else(|| wrong("an element is outside of it"))?;
-            if let What::Page(page) = element.what {
+            if let Content::Page(page) = element.what {
                 below.push(page);
                 continue;
             }
@@ -176,12 +176,12 @@ fn elements(page: &[u8]) -> impl Iterator<Item = Option<Element<'_>>> {
         let piece = |begins: usize, bytes| page.get(begins..)?.get(..bytes);
         if !is_leaf {
             let key = piece(at + number(0)?, number(4)?)?;
-            return Some(Element { key, what: What::Page(number64(page, at + 8)?) });
+            return Some(Element { key, what: Content::Page(number64(page, at + 8)?) });
         }
         let (begins, key_bytes) = (at + number(4)?, number(8)?);
         let key = piece(begins, key_bytes)?;
         let value = piece(begins + key_bytes, number(12)?)?;
-        let what = if number32(page, at)? & IS_BUCKET == 0 { What::Value(value) } else { What::Bucket(value) };
+        let what = if number32(page, at)? & IS_BUCKET == 0 { Content::Value(value) } else { Content::Bucket(value) };
         Some(Element { key, what })
     })
 }

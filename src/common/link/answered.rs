@@ -27,12 +27,12 @@ use crate::{
 
 /// The limits that the accepting side applies to the side that dialled.
 #[derive(Clone, Copy, Debug)]
-pub struct Rules<Come> {
+pub struct Rules<Incoming> {
     /// The largest message, in bytes.
     pub bytes_max: usize,
     /// Returns whether a message is a ping. The link answers a ping with an empty message, unless
     /// it has another message to send.
-    pub is_question: fn(&Come) -> bool,
+    pub is_question: fn(&Incoming) -> bool,
     /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
 }
@@ -43,14 +43,14 @@ pub struct Rules<Come> {
 ///
 /// # Errors
 /// If the connection breaks. Cancel safe: cancelling closes the connection.
-pub async fn answer<W, Come, Sent, S>(
+pub async fn answer<W, Incoming, Sent, S>(
     wire: W,
-    rules: Rules<Come>,
-    respond: impl FnOnce(Asked<W, Come, Sent>) -> S,
+    rules: Rules<Incoming>,
+    respond: impl FnOnce(Asked<W, Incoming, Sent>) -> S,
 ) -> Result<(), Status>
 where
     W: Wire,
-    Come: Message + Default,
+    Incoming: Message + Default,
     Sent: Message + Default,
     S: Stream<Item = Sent> + Unpin,
 {
@@ -58,23 +58,23 @@ where
     let asked = Arc::new(AtomicBool::new(false));
     let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), BUFFER_BYTES);
     let silence = rules.silence_max.map(SilenceDetector::new);
-    let said = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
+    let outgoing = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
     // No size limit here: the code that builds the outgoing messages already limits their size.
-    let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Come>::new(usize::MAX), BUFFER_BYTES);
+    let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Incoming>::new(usize::MAX), BUFFER_BYTES);
     writing.set_backpressure_boundary(WRITE_BATCH_BYTES);
-    Answered { said, asked }.map(Ok).forward(writing).await
+    Answered { outgoing, asked }.map(Ok).forward(writing).await
 }
 
 /// The incoming messages of a link, without its pings. The stream always ends with an error.
-pub struct Asked<W, Come, Sent> {
-    messages: FramedRead<ReadHalf<W>, Frames<Sent, Come>>,
-    is_question: fn(&Come) -> bool,
+pub struct Asked<W, Incoming, Sent> {
+    messages: FramedRead<ReadHalf<W>, Frames<Sent, Incoming>>,
+    is_question: fn(&Incoming) -> bool,
     asked: Arc<AtomicBool>,
     silence: Option<SilenceDetector>,
 }
 
-impl<W: Wire, Come: Message + Default, Sent> Stream for Asked<W, Come, Sent> {
-    type Item = Result<Come, Status>;
+impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, Sent> {
+    type Item = Result<Incoming, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while let Poll::Ready(message) = self.messages.poll_next_unpin(context) {
@@ -121,7 +121,7 @@ impl SilenceDetector {
 }
 
 struct Answered<S> {
-    said: S,
+    outgoing: S,
     asked: Arc<AtomicBool>,
 }
 
@@ -129,10 +129,10 @@ impl<Sent: Default, S: Stream<Item = Sent> + Unpin> Stream for Answered<S> {
     type Item = Sent;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Sent>> {
-        let said = self.said.poll_next_unpin(context);
-        if said.is_pending() && self.asked.swap(false, Ordering::Relaxed) {
+        let outgoing = self.outgoing.poll_next_unpin(context);
+        if outgoing.is_pending() && self.asked.swap(false, Ordering::Relaxed) {
             return Poll::Ready(Some(Sent::default()));
         }
-        said
+        outgoing
     }
 }

@@ -17,8 +17,8 @@ use crate::{
 
 /// The dialling end of a link: a stream of incoming messages that also sends the outgoing ones
 /// whenever it is polled. It ends at the first error.
-pub struct Carried<W, S, Sent, Come> {
-    wire: Framed<W, Frames<Sent, Come>>,
+pub struct Carried<W, S, Sent, Incoming> {
+    wire: Framed<W, Frames<Sent, Incoming>>,
     /// The outgoing messages; `None` after the last one.
     messages: Option<S>,
     /// Whether our sending side of the connection has been shut down.
@@ -26,24 +26,28 @@ pub struct Carried<W, S, Sent, Come> {
 }
 
 /// Sends `messages` over the connection, and returns the incoming ones.
-pub fn carry<W, S, Sent, Come>(wire: W, frames: Frames<Sent, Come>, messages: S) -> Carried<W, S, Sent, Come>
+pub fn carry<W, S, Sent, Incoming>(
+    wire: W,
+    frames: Frames<Sent, Incoming>,
+    messages: S,
+) -> Carried<W, S, Sent, Incoming>
 where
     W: Wire,
     S: Stream<Item = Sent> + Unpin,
     Sent: Message,
-    Come: Message + Default,
+    Incoming: Message + Default,
 {
     let mut wire = Framed::with_capacity(wire, frames, BUFFER_BYTES);
     wire.set_backpressure_boundary(WRITE_BATCH_BYTES);
     Carried { wire, messages: Some(messages), closed: false }
 }
 
-impl<W, S, Sent, Come> Carried<W, S, Sent, Come>
+impl<W, S, Sent, Incoming> Carried<W, S, Sent, Incoming>
 where
     W: Wire,
     S: Stream<Item = Sent> + Unpin,
     Sent: Message,
-    Come: Message + Default,
+    Incoming: Message + Default,
 {
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         let mut wire = Pin::new(&mut self.wire);
@@ -63,14 +67,14 @@ where
     }
 }
 
-impl<W, S, Sent, Come> Stream for Carried<W, S, Sent, Come>
+impl<W, S, Sent, Incoming> Stream for Carried<W, S, Sent, Incoming>
 where
     W: Wire,
     S: Stream<Item = Sent> + Unpin,
     Sent: Message,
-    Come: Message + Default,
+    Incoming: Message + Default,
 {
-    type Item = Result<Come, Status>;
+    type Item = Result<Incoming, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if let Poll::Ready(Err(status)) = self.poll_send(context) {

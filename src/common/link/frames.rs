@@ -13,16 +13,16 @@ pub(crate) const WRITE_BATCH_BYTES: usize = 8 << 10;
 /// thousands of links, whose buffers should stay in the CPU's cache.
 pub(crate) const BUFFER_BYTES: usize = 1 << 10;
 
-/// The codec for outgoing (`Sent`) and incoming (`Come`) messages.
-pub struct Frames<Sent, Come> {
+/// The codec that encodes `Sent` messages and decodes `Incoming` ones.
+pub struct Frames<Sent, Incoming> {
     bytes_max: usize,
     /// For the planted bug that reads a message twice: whether the last message will be read again.
     #[cfg(madsim)]
     again: bool,
-    messages: PhantomData<fn(Sent) -> Come>,
+    messages: PhantomData<fn(Sent) -> Incoming>,
 }
 
-impl<Sent, Come> Frames<Sent, Come> {
+impl<Sent, Incoming> Frames<Sent, Incoming> {
     /// A codec for messages of at most `bytes_max`, in both directions.
     pub const fn new(bytes_max: usize) -> Self {
         Self {
@@ -34,7 +34,7 @@ impl<Sent, Come> Frames<Sent, Come> {
     }
 }
 
-impl<Sent: Message, Come> Encoder<Sent> for Frames<Sent, Come> {
+impl<Sent: Message, Incoming> Encoder<Sent> for Frames<Sent, Incoming> {
     type Error = Status;
 
     fn encode(&mut self, message: Sent, bytes: &mut BytesMut) -> Result<(), Status> {
@@ -47,11 +47,11 @@ impl<Sent: Message, Come> Encoder<Sent> for Frames<Sent, Come> {
     }
 }
 
-impl<Sent, Come: Message + Default> Decoder for Frames<Sent, Come> {
-    type Item = Come;
+impl<Sent, Incoming: Message + Default> Decoder for Frames<Sent, Incoming> {
+    type Item = Incoming;
     type Error = Status;
 
-    fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Come>, Status> {
+    fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Incoming>, Status> {
         let Some(stated) = bytes.first_chunk().copied().map(u32::from_be_bytes) else {
             bytes.reserve(BUFFER_BYTES);
             return Ok(None);
@@ -69,13 +69,13 @@ impl<Sent, Come: Message + Default> Decoder for Frames<Sent, Come> {
         ringfence_probes::plant!(FrameReadTwice if bytes.len() > whole && self.repeats() => return peek(&bytes[..whole]));
         let mut frame = bytes.split_to(whole).freeze();
         frame.advance(size_of::<u32>());
-        let message = Come::decode(frame).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let message = Incoming::decode(frame).map_err(|error| Status::invalid_argument(error.to_string()))?;
         Ok(Some(message))
     }
 }
 
 #[cfg(madsim)]
-impl<Sent, Come> Frames<Sent, Come> {
+impl<Sent, Incoming> Frames<Sent, Incoming> {
     /// For the planted bug: returns true at every other call.
     fn repeats(&mut self) -> bool {
         self.again = !self.again;

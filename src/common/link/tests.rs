@@ -35,20 +35,20 @@ async fn frames_survive_any_split_of_the_byte_stream() {
     }
     for cut in 0..=bytes.len() {
         let (first, second) = bytes.split_at(cut);
-        let (mut read, mut come) = (BytesMut::new(), Vec::new());
+        let (mut read, mut received) = (BytesMut::new(), Vec::new());
         for piece in [first, second] {
             read.extend_from_slice(piece);
             while let Some(message) = Requests::new(BYTES_MAX).decode(&mut read).unwrap() {
-                come.push(message);
+                received.push(message);
             }
         }
-        assert_eq!(come, sent, "cut at {cut}");
+        assert_eq!(received, sent, "cut at {cut}");
     }
     // An incomplete last frame is an error.
     bytes.truncate(bytes.len() - 1);
-    let come: Vec<_> = FramedRead::new(&bytes[..], Requests::new(BYTES_MAX)).collect().await;
-    assert_eq!(come.len(), sent.len());
-    assert!(come.last().unwrap().is_err());
+    let received: Vec<_> = FramedRead::new(&bytes[..], Requests::new(BYTES_MAX)).collect().await;
+    assert_eq!(received.len(), sent.len());
+    assert!(received.last().unwrap().is_err());
 }
 
 #[test]
@@ -165,8 +165,8 @@ type Replies = Frames<pb::AppendRequest, pb::LinkReply>;
 #[tokio::test]
 async fn messages_and_pings_are_answered() {
     let (mut here, answering) = answering(Duration::from_secs(600));
-    for (said, call) in [(request(1), 1), (request_without(), 0), (request_without(), 0), (request(2), 2)] {
-        here.send(said).await.unwrap();
+    for (outgoing, call) in [(request(1), 1), (request_without(), 0), (request_without(), 0), (request(2), 2)] {
+        here.send(outgoing).await.unwrap();
         assert_eq!(here.next().await.unwrap().unwrap().call, call);
     }
     here.close().await.unwrap();

@@ -34,7 +34,7 @@ use crate::{
 };
 
 /// The pause after `accept` fails. Without it, a persistent error would cause a busy loop.
-const ACCEPT_REST: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A listening port, which yields its accepted connections.
 pub struct Incoming {
@@ -48,7 +48,7 @@ pub struct Incoming {
     /// `None`. Dropping this value closes them.
     handshakes: JoinSet<Option<Connection>>,
     /// The task that reloads the certificates, until this value is dropped.
-    keeper: JoinSet<()>,
+    reloader: JoinSet<()>,
 }
 
 /// Ensures that the warning about a low limit on open files is logged once, not for each port.
@@ -79,7 +79,7 @@ impl Incoming {
             tls: None,
             sorted: false,
             handshakes: JoinSet::new(),
-            keeper: JoinSet::new(),
+            reloader: JoinSet::new(),
         })
     }
 
@@ -92,7 +92,7 @@ impl Incoming {
     /// Accepts only TLS connections. Must be called within the runtime.
     #[must_use]
     pub fn with_tls(mut self, acceptor: Acceptor) -> Self {
-        self.keeper.spawn(acceptor.clone().keep());
+        self.reloader.spawn(acceptor.clone().keep());
         self.tls = Some(acceptor);
         self
     }
@@ -160,7 +160,7 @@ impl Stream for Incoming {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "a connection could not be accepted");
-                    self.rest = Some(Box::pin(sleep(ACCEPT_REST)));
+                    self.rest = Some(Box::pin(sleep(ACCEPT_RETRY_DELAY)));
                 }
             }
         }

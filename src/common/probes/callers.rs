@@ -16,16 +16,16 @@ use crate::hooks::{Fate, Message, fate};
 #[derive(Debug)]
 pub struct Caller {
     to: u64,
-    gone: Option<oneshot::Sender<Farewell>>,
+    gone: Option<oneshot::Sender<Departure>>,
 }
 
 /// The server's handle to a [`Caller`]. It travels with the request, and clones share it.
 #[derive(Clone, Debug)]
-pub struct Line(Shared<BoxFuture<'static, Farewell>>);
+pub struct Line(Shared<BoxFuture<'static, Departure>>);
 
 /// The way in which the server learns that a caller has gone.
 #[derive(Clone, Copy, Debug)]
-enum Farewell {
+enum Departure {
     /// The reset arrives after this delay.
     After(Duration),
     /// The reset is lost. The server notices when the connection stops answering.
@@ -39,7 +39,7 @@ impl Caller {
     #[must_use]
     pub fn to(server: u64) -> (Self, Line) {
         let (gone, receiver) = oneshot::channel();
-        let line = async move { receiver.await.unwrap_or(Farewell::Silent) };
+        let line = async move { receiver.await.unwrap_or(Departure::Silent) };
         (Self { to: server, gone: Some(gone) }, Line(line.boxed().shared()))
     }
 
@@ -48,15 +48,15 @@ impl Caller {
     pub async fn waits_for<T, E>(mut self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let answer = call.await;
         if answer.is_ok() {
-            self.notify(Farewell::Answered);
+            self.notify(Departure::Answered);
         }
         answer
     }
 
-    fn notify(&mut self, farewell: Farewell) {
+    fn notify(&mut self, departure: Departure) {
         if let Some(gone) = self.gone.take() {
             // Sending fails if the call was never made.
-            let _ = gone.send(farewell);
+            let _ = gone.send(departure);
         }
     }
 }
@@ -65,9 +65,9 @@ impl Drop for Caller {
     fn drop(&mut self) {
         if self.gone.is_some() {
             self.notify(match fate(Message { kind: "reset", from: 0, to: self.to }) {
-                Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer => Farewell::After(Duration::ZERO),
-                Fate::Delay(late) => Farewell::After(late),
-                Fate::Lose | Fate::Hang => Farewell::Silent,
+                Fate::Deliver | Fate::Twice(_) | Fate::LoseAnswer => Departure::After(Duration::ZERO),
+                Fate::Delay(late) => Departure::After(late),
+                Fate::Lose | Fate::Hang => Departure::Silent,
             });
         }
     }
@@ -79,9 +79,9 @@ impl Line {
     pub async fn attend<T>(self, silence_max: Duration, answer: impl Future<Output = T>) -> Option<T> {
         let gone = async {
             match self.0.await {
-                Farewell::After(late) => sleep(late).await,
-                Farewell::Silent => sleep(silence_max.mul_f64(random::<f64>())).await,
-                Farewell::Answered => std::future::pending().await,
+                Departure::After(late) => sleep(late).await,
+                Departure::Silent => sleep(silence_max.mul_f64(random::<f64>())).await,
+                Departure::Answered => std::future::pending().await,
             }
         };
         tokio::select! {

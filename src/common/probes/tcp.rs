@@ -33,9 +33,9 @@ use crate::hooks::{Transit, transit};
 /// Maximum bytes in flight or unread in one direction. It is small, so that a slow reader soon
 /// blocks the writer.
 const WINDOW_BYTES: usize = 16 << 10;
-/// The first retransmission timeout. It doubles up to `AGAIN_MAX`.
-const AGAIN_MIN: Duration = Duration::from_millis(200);
-const AGAIN_MAX: Duration = Duration::from_secs(10);
+/// The first retransmission timeout. It doubles up to `RETRANSMIT_MAX`.
+const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
+const RETRANSMIT_MAX: Duration = Duration::from_secs(10);
 /// One segment in this many arrives in two pieces.
 const SPLIT: u8 = 16;
 
@@ -97,7 +97,7 @@ impl TcpStream {
     pub async fn connect(address: impl AsRef<str>) -> io::Result<Self> {
         let address = address.as_ref().parse().map_err(|_| io::Error::from(io::ErrorKind::InvalidInput))?;
         let (here, there) = (node(), port(address)?.node);
-        let mut again = AGAIN_MIN;
+        let mut again = RETRANSMIT_MIN;
         loop {
             match (transit(here, there), transit(there, here)) {
                 (Transit::Arrives(question), Transit::Arrives(answer)) => {
@@ -106,7 +106,7 @@ impl TcpStream {
                 }
                 _ => sleep(again).await,
             }
-            again = (again * 2).min(AGAIN_MAX);
+            again = (again * 2).min(RETRANSMIT_MAX);
         }
         let pipe = |from, to| Arc::new(Pipe { from, to, state: Mutex::default() });
         let (question, answer) = (pipe(here, there), pipe(there, here));
@@ -156,7 +156,7 @@ impl TcpStream {
                     Transit::Arrives(late) => (first.due, first.again) = (now + late, None),
                     _ => {
                         first.due = now + *again;
-                        *again = (*again * 2).min(AGAIN_MAX);
+                        *again = (*again * 2).min(RETRANSMIT_MAX);
                     }
                 }
                 let lasted = now.duration_since(first.sent);
@@ -164,7 +164,7 @@ impl TcpStream {
                     // The sender times out and breaks the connection, without the receiver being
                     // notified.
                     state.segments.clear();
-                    state.deaf = true;
+                    state.reader_gone = true;
                     self.outgoing.state.lock().put(None, now, None);
                 }
                 continue;
@@ -181,7 +181,7 @@ impl TcpStream {
         let mut state = self.outgoing.state.lock();
         match transit(self.outgoing.from, self.outgoing.to) {
             Transit::Arrives(late) => state.put(Some(bytes), now + late, None),
-            Transit::Stalls => state.put(Some(bytes), now + AGAIN_MIN, Some(AGAIN_MIN * 2)),
+            Transit::Stalls => state.put(Some(bytes), now + RETRANSMIT_MIN, Some(RETRANSMIT_MIN * 2)),
             Transit::Breaks { late, permille } => {
                 bytes.truncate(bytes.len() * usize::from(permille) / 1000);
                 if !bytes.is_empty() {
@@ -212,7 +212,7 @@ impl AsyncWrite for TcpStream {
             if state.ended {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
-            if state.deaf {
+            if state.reader_gone {
                 // The writer doesn't know yet that the reader has gone.
                 return Poll::Ready(Ok(bytes.len()));
             }
@@ -248,7 +248,7 @@ impl Drop for TcpStream {
     fn drop(&mut self) {
         {
             let mut state = self.incoming.state.lock();
-            state.deaf = true;
+            state.reader_gone = true;
             state.segments.clear();
             state.writer.take().into_iter().for_each(Waker::wake);
         }
@@ -273,7 +273,7 @@ struct State {
     /// Whether the segment that ends the stream has been sent.
     ended: bool,
     /// The reader has gone.
-    deaf: bool,
+    reader_gone: bool,
     silence_max: Option<Duration>,
 }
 
@@ -289,7 +289,7 @@ struct Segment {
 
 impl State {
     fn put(&mut self, bytes: Option<Bytes>, due: Instant, again: Option<Duration>) {
-        if self.ended || self.deaf {
+        if self.ended || self.reader_gone {
             return;
         }
         let length = bytes.as_ref().map_or(0, Bytes::len);

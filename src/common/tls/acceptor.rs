@@ -14,13 +14,13 @@ use tokio::{net::TcpStream, time::Instant};
 use crate::{
     HTTP,
     error::TlsError,
+    failures::{self, HandshakeFailure, Side},
     group::Group,
     material::Material,
     plain,
     renewed::Renewed,
     verifiers,
     verifiers::provider,
-    words::{self, Side, Why},
 };
 
 /// A connection after its handshake.
@@ -107,24 +107,26 @@ impl Acceptor {
         };
         let why = match tokio::time::timeout(limit, handshake).await {
             Ok(Ok(Some(accepted))) => return Some(accepted),
-            Ok(Ok(None)) => Why::Untrusted(words::PLAIN.to_owned()),
+            Ok(Ok(None)) => HandshakeFailure::Untrusted(failures::PLAIN.to_owned()),
             Ok(Err(error)) => {
                 let (ca, lacks) = (self.renewed.group().ca_name(), self.renewed.lacks());
-                words::explain(&error, Side::Serving { ca: &ca, lacks: lacks.as_deref() })
+                failures::explain(&error, Side::Serving { ca: &ca, lacks: lacks.as_deref() })
             }
-            Err(_) => Why::Broken("no handshake in time".to_owned()),
+            Err(_) => HandshakeFailure::Broken("no handshake in time".to_owned()),
         };
         self.log_failure(peer, why);
         None
     }
 
-    fn log_failure(&self, peer: SocketAddr, why: Why) {
+    fn log_failure(&self, peer: SocketAddr, why: HandshakeFailure) {
         match why {
-            Why::Untrusted(why) if self.may_warn() => tracing::warn!(%peer, why, "a TLS handshake was refused"),
-            Why::Untrusted(why) => tracing::debug!(%peer, why, "a TLS handshake was refused"),
-            Why::Broken(why) => tracing::debug!(%peer, why, "a TLS handshake broke off"),
+            HandshakeFailure::Untrusted(why) if self.may_warn() => {
+                tracing::warn!(%peer, why, "a TLS handshake was refused")
+            }
+            HandshakeFailure::Untrusted(why) => tracing::debug!(%peer, why, "a TLS handshake was refused"),
+            HandshakeFailure::Broken(why) => tracing::debug!(%peer, why, "a TLS handshake broke off"),
             // The client only probed whether the port is open.
-            Why::Closed => tracing::debug!(%peer, "closed before its TLS handshake"),
+            HandshakeFailure::Closed => tracing::debug!(%peer, "closed before its TLS handshake"),
         }
     }
 

@@ -22,13 +22,13 @@ use tower_service::Service;
 use crate::{
     HTTP,
     error::TlsError,
+    failures::{self, HandshakeFailure, Side},
     greeted::Greeted,
     group::Group,
     material::{Material, server_name},
     renewed::Renewed,
     verifiers,
     verifiers::provider,
-    words::{self, Side, Why},
 };
 
 /// A TLS connection that both sides have accepted.
@@ -131,10 +131,10 @@ impl Connector {
         let (group, lacks) = (self.renewed.group(), self.renewed.lacks());
         let presents = group.identity.is_some();
         let side = Side::Dialling { host, ca: &group.ca_name(), presents, lacks: lacks.as_deref() };
-        match words::explain(error, side) {
-            Why::Untrusted(why) => ConnectFailure::Untrusted(why),
-            Why::Broken(why) => ConnectFailure::Broken(why),
-            Why::Closed => ConnectFailure::Broken("the server closed the connection".to_owned()),
+        match failures::explain(error, side) {
+            HandshakeFailure::Untrusted(why) => ConnectFailure::Untrusted(why),
+            HandshakeFailure::Broken(why) => ConnectFailure::Broken(why),
+            HandshakeFailure::Closed => ConnectFailure::Broken("the server closed the connection".to_owned()),
         }
     }
 

@@ -23,7 +23,7 @@
 //!   sent.
 //!
 //! Read `group` and `material` for loading, then `renewed`, then [`Acceptor`] and [`Connector`].
-//! `words` and `reasons` have the messages. Builds with `--cfg madsim` omit this crate: the
+//! `failures` and `reasons` have the messages. Builds with `--cfg madsim` omit this crate: the
 //! simulated network has no bytes to encrypt.
 //!
 //! The crate uses rustls with ring, which needs only a C compiler to build. tonic's own TLS loads
@@ -40,6 +40,7 @@ mod acceptor;
 mod connector;
 mod details;
 mod error;
+mod failures;
 mod greeted;
 mod group;
 mod material;
@@ -50,7 +51,6 @@ pub mod subject;
 #[cfg(test)]
 mod tests;
 mod verifiers;
-mod words;
 
 pub use acceptor::{Accepted, Acceptor, Served, served};
 pub use connector::{ConnectFailure, Connector, Dialled};

@@ -44,7 +44,7 @@ pub(crate) fn make(group: &Group, contents: &Contents) -> Result<Material, TlsEr
         let pair = pair((cert, &contents.cert), (key, &contents.key))?;
         material.expires = Some(valid_until(cert, &pair.cert, now)?);
         if let (Some(host), Some(roots)) = (&group.member, &material.roots) {
-            as_members_see_it(cert, &pair.cert, host, roots, now)
+            verify_as_member(cert, &pair.cert, host, roots, now)
                 .map_err(|why| TlsError::Refused { file: cert.to_string(), why })?;
         }
         material.identity = Some(Arc::new(pair));
@@ -168,7 +168,7 @@ fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
 }
 
 /// Verifies this certificate as the other members will, both as clients and as servers.
-fn as_members_see_it(
+fn verify_as_member(
     source: &Source,
     chain: &[CertificateDer<'_>],
     host: &str,
@@ -178,7 +178,7 @@ fn as_members_see_it(
     let Some((own, between)) = chain.split_first() else { return Ok(()) };
     let name = server_name(host).ok_or_else(|| format!("can't be for {host:?}, which is not a valid host name"))?;
     let describe = |error: Error| match error {
-        Error::InvalidCertificate(error) => own_fault(&error, source, &Refused::new(own, between, roots)),
+        Error::InvalidCertificate(error) => describe_own_problem(&error, source, &Refused::new(own, between, roots)),
         other => format!("can't be checked: {other}"),
     };
     let verifier = verifiers::of_servers(roots).map_err(|error| error.to_string())?;
@@ -188,7 +188,7 @@ fn as_members_see_it(
     Ok(())
 }
 
-fn own_fault(error: &CertificateError, source: &Source, refused: &Refused) -> String {
+fn describe_own_problem(error: &CertificateError, source: &Source, refused: &Refused) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!(

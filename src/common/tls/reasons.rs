@@ -98,7 +98,7 @@ pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&R
         CertificateError::Other(other) => {
             let own = refused.and_then(|refused| refused.chain.first()).and_then(|own| Details::read(own));
             match other.0.downcast_ref::<webpki::Error>() {
-                Some(error) => by_webpki(error, own.as_ref()),
+                Some(error) => describe_webpki(error, own.as_ref()),
                 None => format!("is not acceptable: {other}"),
             }
         }
@@ -107,7 +107,7 @@ pub(crate) fn certificate(error: &CertificateError, ca: &str, refused: Option<&R
 }
 
 /// Describes the webpki errors that rustls passes through unchanged.
-fn by_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
+fn describe_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
     use webpki::Error;
     match error {
         Error::UnsupportedCertVersion => {

@@ -23,7 +23,7 @@ use crate::{
 /// Minimum interval between reloads. Handshakes in between use the last result.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
 /// Interval between reloads on a server without handshakes.
-const LOOK_TICK: Duration = Duration::from_secs(5);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// A server starts to warn this long before its certificate expires.
 const EXPIRY_NEAR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Interval between expiry warnings.
@@ -164,7 +164,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
     /// cancel safe.
     pub(crate) async fn keep(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK_TICK).await;
+            tokio::time::sleep(RELOAD_INTERVAL).await;
             self.current().await;
             self.warn_of_expiry();
         }

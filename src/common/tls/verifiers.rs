@@ -37,7 +37,7 @@ pub(crate) fn refused() -> Option<Refused> {
 
 /// Verifies the other side's certificate, and keeps it if it is refused.
 #[derive(Debug)]
-struct Keeping<V: ?Sized> {
+struct RecordingVerifier<V: ?Sized> {
     verifier: Arc<V>,
     roots: Arc<RootCertStore>,
 }
@@ -45,16 +45,16 @@ struct Keeping<V: ?Sized> {
 /// Returns the verifier that a client uses for servers' certificates.
 pub(crate) fn of_servers(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ServerCertVerifier>, VerifierBuilderError> {
     let verifier = WebPkiServerVerifier::builder_with_provider(roots.clone(), provider()).build()?;
-    Ok(Arc::new(Keeping { verifier, roots: roots.clone() }))
+    Ok(Arc::new(RecordingVerifier { verifier, roots: roots.clone() }))
 }
 
 /// Returns the verifier that a server uses for clients' certificates.
 pub(crate) fn of_clients(roots: &Arc<RootCertStore>) -> Result<Arc<dyn ClientCertVerifier>, VerifierBuilderError> {
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider()).build()?;
-    Ok(Arc::new(Keeping { verifier, roots: roots.clone() }))
+    Ok(Arc::new(RecordingVerifier { verifier, roots: roots.clone() }))
 }
 
-impl<V: ?Sized> Keeping<V> {
+impl<V: ?Sized> RecordingVerifier<V> {
     fn keep<T>(
         &self,
         verified: Result<T, Error>,
@@ -66,7 +66,7 @@ impl<V: ?Sized> Keeping<V> {
     }
 }
 
-impl ServerCertVerifier for Keeping<WebPkiServerVerifier> {
+impl ServerCertVerifier for RecordingVerifier<WebPkiServerVerifier> {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
@@ -101,7 +101,7 @@ impl ServerCertVerifier for Keeping<WebPkiServerVerifier> {
     }
 }
 
-impl ClientCertVerifier for Keeping<dyn ClientCertVerifier> {
+impl ClientCertVerifier for RecordingVerifier<dyn ClientCertVerifier> {
     fn offer_client_auth(&self) -> bool {
         self.verifier.offer_client_auth()
     }

@@ -252,9 +252,9 @@ impl State {
         }
         let short = Bytes::from([name, format!("/{:x}", session.0).as_bytes()].concat());
         let is_own = |version: &PackedVersion| version.is_claim() && version.session() == Some(session);
-        let stands = |key: &[u8]| self.keyspace.get(key).is_some_and(is_own);
+        let has_claim = |key: &[u8]| self.keyspace.get(key).is_some_and(is_own);
         let is_lease = || self.sessions.get(session).is_some_and(|session| session.kind == SessionKind::Lease);
-        if stands(&short) || (is_lease() && !stands(&key)) { short } else { key }
+        if has_claim(&short) || (is_lease() && !has_claim(&key)) { short } else { key }
     }
 
     /// Returns the queue's name and the token, if this key is a claim.

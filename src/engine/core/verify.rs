@@ -16,7 +16,7 @@ impl State {
         self.keyspace.verify()?;
         self.sessions.verify(self.clock_ms, limits::at(self.level).retry_bytes_max)?;
         self.queues.verify()?;
-        self.verify_bonds()?;
+        self.verify_bindings()?;
         self.nodes.verify(&self.keyspace)?;
         self.verify_ends()?;
         #[cfg(madsim)]
@@ -41,7 +41,7 @@ impl State {
     }
 
     /// Checks that every key bound to a session is among that session's keys, and the reverse.
-    fn verify_bonds(&self) -> Result<(), String> {
+    fn verify_bindings(&self) -> Result<(), String> {
         let mut bound = 0;
         for version in self.keyspace.live() {
             let Some(id) = version.session() else { continue };

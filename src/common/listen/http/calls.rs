@@ -50,12 +50,12 @@ impl Calls {
     }
 
     /// Begins the connection's next turn, by resetting its budget of polls.
-    pub fn take_turn(&mut self) {
+    pub fn begin_turn(&mut self) {
         self.left.store(CALLS_PER_TURN, Ordering::Relaxed);
     }
 
     /// Polls the calls that were woken, up to the turn's remaining budget.
-    pub fn go_on(&mut self, context: &mut Context<'_>) {
+    pub fn poll_woken(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(kind)) = self.open.poll_next_unpin(context) {
             self.long_lived -= usize::from(kind == Kind::LongLived);
         }
@@ -104,9 +104,9 @@ mod tests {
             );
         }
         for turn in 1..=30 {
-            calls.take_turn();
+            calls.begin_turn();
             std::future::poll_fn(|context| {
-                calls.go_on(context);
+                calls.poll_woken(context);
                 Poll::Ready(())
             })
             .await;
@@ -127,8 +127,8 @@ mod tests {
         let mut turns = 0;
         std::future::poll_fn(|context| {
             turns += 1;
-            calls.take_turn();
-            calls.go_on(context);
+            calls.begin_turn();
+            calls.poll_woken(context);
             assert_eq!(answered.load(Ordering::Relaxed), turns * CALLS_PER_TURN);
             if calls.open.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         })

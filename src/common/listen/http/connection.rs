@@ -160,9 +160,9 @@ where
         if pings.poll_gone(context).is_ready() {
             return Poll::Ready(Ok(()));
         }
-        calls.take_turn();
+        calls.begin_turn();
         // Poll the open calls before the connection, so that their responses are sent in one write.
-        calls.go_on(context);
+        calls.poll_woken(context);
         loop {
             let mut any = false;
             loop {
@@ -190,7 +190,7 @@ where
             if !any {
                 return Poll::Pending;
             }
-            calls.go_on(context);
+            calls.poll_woken(context);
         }
     })
     .await

@@ -37,7 +37,7 @@ impl Snapshot {
     /// See [`State::records`].
     pub fn new(state: State, origin: Origin) -> io::Result<Self> {
         let beside_keys = state.without_keys();
-        let beside = Beside::gather(&beside_keys)?;
+        let beside = OtherBuckets::gather(&beside_keys)?;
         let none = || Box::new(Vec::new()) as Box<dyn Entries + Send + Sync>;
         let keys = Keys { newest: beside.revision, keys: state.keys_by_revision() };
         let meta = vec![(schema::COMPACTED.to_vec(), place(beside.revision, 0).to_vec())];
@@ -117,7 +117,7 @@ impl Snapshot {
 
 /// The content of etcd's buckets other than `key`.
 #[derive(Default)]
-struct Beside {
+struct OtherBuckets {
     revision: Revision,
     auth: Vec<(Vec<u8>, Vec<u8>)>,
     roles: Vec<(Vec<u8>, Vec<u8>)>,
@@ -125,7 +125,7 @@ struct Beside {
     leases: Leases,
 }
 
-impl Beside {
+impl OtherBuckets {
     fn gather(state: &State) -> io::Result<Self> {
         let (mut beside, mut admins) = (Self::default(), BTreeSet::from([ROOT.to_owned()]));
         for record in state.records() {

@@ -83,15 +83,15 @@ impl State {
         Err(Refusal::RulesChanged { rules })
     }
 
-    /// Whether a principal may act for a session. `lasts` is true if the action changes the
-    /// session's lifetime (renew or close), and false if it only binds keys to the session. From
-    /// level 3 on, both need the same right if the session is another user's lease.
-    fn acts_for(&self, principal: &str, id: SessionId, lasts: bool) -> bool {
+    /// Whether a principal may act for a session. `changes_lifetime` is true if the action changes
+    /// the session's lifetime (renew or close), and false if it only binds keys to the session.
+    /// From level 3 on, both need the same right if the session is another user's lease.
+    fn acts_for(&self, principal: &str, id: SessionId, changes_lifetime: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
         let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;
         match session.kind {
             SessionKind::Lease if is_foreign && principal.is_empty() => false,
-            SessionKind::Lease if !(lasts || is_foreign) || session.keys.is_empty() => true,
+            SessionKind::Lease if !(changes_lifetime || is_foreign) || session.keys.is_empty() => true,
             SessionKind::Lease => {
                 let (grants, rights) = (self.rules.grants(principal), Rights { write: true, ..Rights::default() });
                 session.keys.iter().all(|key| grants.allow(&Span::Key(key.clone()), rights))

@@ -23,7 +23,7 @@ const SMALL_BYTES: usize = 512;
 
 /// The overheads in [`PackedVersion::memory`]: per key, per binding to a session, and per claim.
 const KEY_BYTES: usize = 96;
-const BOND_BYTES: usize = 128;
+const BINDING_BYTES: usize = 128;
 const CLAIM_BYTES: usize = 768;
 
 mod flag {
@@ -166,7 +166,7 @@ impl PackedVersion {
     /// its session and its queue. The constants were measured with the server's allocator.
     pub fn memory(&self) -> u64 {
         let (flags, ..) = self.after_key();
-        let bound = if flags & flag::SESSION == 0 { 0 } else { BOND_BYTES + self.key().len() };
+        let bound = if flags & flag::SESSION == 0 { 0 } else { BINDING_BYTES + self.key().len() };
         let claim = if flags & flag::CLAIM == 0 { 0 } else { CLAIM_BYTES + 2 * self.key().len() };
         // The allocator rounds sizes up, wasting up to a fifth of each block.
         (KEY_BYTES + self.size() / 4 * 5 + bound + claim) as u64

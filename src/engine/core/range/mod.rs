@@ -136,14 +136,14 @@ fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: T
     let keyspace = &state.keyspace;
     let is_bounded = range.whole && budget.0 != Budget::unbounded().0;
     let limit = if is_bounded { range.limit.min(RANGE_ENTRIES_MAX) } else { range.limit };
-    let mut filling = Filling { range, limit, budget, counts, ties, answer: RangeAnswer::default() };
+    let mut builder = AnswerBuilder { range, limit, budget, counts, ties, answer: RangeAnswer::default() };
     match revision(keyspace, range.revision)? {
-        Some(revision) if range.sort == Sort::Key => filling.earlier(keyspace, revision)?,
-        Some(revision) => filling.earlier_sorted(keyspace, revision)?,
-        None if range.sort == Sort::Key => filling.newest(keyspace),
-        None => filling.newest_sorted(state),
+        Some(revision) if range.sort == Sort::Key => builder.earlier(keyspace, revision)?,
+        Some(revision) => builder.earlier_sorted(keyspace, revision)?,
+        None if range.sort == Sort::Key => builder.newest(keyspace),
+        None => builder.newest_sorted(state),
     }
-    let answer = filling.answer;
+    let answer = builder.answer;
     if is_bounded && answer.more && answer.keys.len() < range.limit {
         let (what, limit) = match answer.keys.len() {
             RANGE_ENTRIES_MAX => ("range entries", RANGE_ENTRIES_MAX),
@@ -169,7 +169,7 @@ fn next_at(keyspace: &Keyspace, rest: &mut Interval, revision: Revision, descend
 }
 
 /// Builds the answer to a range read.
-struct Filling<'a> {
+struct AnswerBuilder<'a> {
     range: &'a Range,
     /// Maximum number of entries.
     limit: usize,
@@ -179,7 +179,7 @@ struct Filling<'a> {
     answer: RangeAnswer,
 }
 
-impl Filling<'_> {
+impl AnswerBuilder<'_> {
     fn newest(&mut self, keyspace: &Keyspace) {
         let descending = self.range.descending;
         match &self.range.select {

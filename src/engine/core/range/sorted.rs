@@ -1,6 +1,6 @@
 //! Filters, and ranges sorted by a field other than the key.
 
-use super::{Filling, Ties};
+use super::{AnswerBuilder, Ties};
 use crate::check::check_limit;
 use crate::claim_keys::name_above;
 use crate::command::Revision;
@@ -33,7 +33,7 @@ fn queue<'a>(state: &'a State, range: &Range) -> Option<&'a Queue> {
     state.queues.get(name).filter(|queue| !queue.is_mixed())
 }
 
-impl Filling<'_> {
+impl AnswerBuilder<'_> {
     /// Whether the filter lets a version through.
     pub(super) fn passes(&self, version: &PackedVersion) -> bool {
         let Filter { create_revision, mod_revision } = self.range.filter;

@@ -91,10 +91,10 @@ fn holds(state: &State, compacted: u64) {
     for number in 0..KEYS {
         let history = state.read(&KeyHistory { key: key(number), limit: 1000 }).unwrap().versions;
         let after = (1..=WRITES).rev().filter(|write| write % KEYS == number).take_while(|write| *write > compacted);
-        let told = history.iter().map(|version| version.mod_revision);
-        assert!(told.clone().filter(|revision| *revision > compacted).eq(after), "key {number}");
+        let listed = history.iter().map(|version| version.mod_revision);
+        assert!(listed.clone().filter(|revision| *revision > compacted).eq(after), "key {number}");
         // Compaction keeps each key's newest version, unless it is a tombstone.
-        let base = told.filter(|revision| *revision <= compacted).collect::<Vec<_>>();
+        let base = listed.filter(|revision| *revision <= compacted).collect::<Vec<_>>();
         let newest = (1..=compacted).rev().find(|write| write % KEYS == number);
         assert_eq!(base, newest.filter(|write| write % DELETES != 0).into_iter().collect::<Vec<_>>(), "key {number}");
     }

@@ -93,18 +93,18 @@ impl Step<'_> {
     pub fn txn(&mut self, txn: &Txn) -> Result<Reply, Refusal> {
         if txn.then.iter().chain(&txn.otherwise).any(|op| matches!(op, Op::Txn(_))) {
             let choice = Choice::of(self.state, txn)?;
-            let (revision, results) = self.do_all(choice.ops.iter().copied())?;
+            let (revision, results) = self.run_all(choice.ops.iter().copied())?;
             return Ok(Reply::Txn(choice.reply(txn, revision, results)));
         }
         // Fast path for the usual transaction without nesting, whose operations needn't be
         // flattened.
         let (succeeded, list) = chosen(&mut Comparing::new(self.state), txn)?;
-        let (revision, results) = self.do_all(list.iter())?;
+        let (revision, results) = self.run_all(list.iter())?;
         Ok(Reply::Txn(TxnReply { succeeded, revision, results }))
     }
 
     /// Runs a flat list of operations: all of them, or none.
-    fn do_all<'a>(
+    fn run_all<'a>(
         &mut self,
         ops: impl ExactSizeIterator<Item = &'a Op> + Clone,
     ) -> Result<(Revision, Vec<OpReply>), Refusal> {
@@ -112,13 +112,13 @@ impl Step<'_> {
         if plan.may_leave_out(self.state) {
             // Do a dry run on a clone, to see whether the ranges fit in the reply. That is cheap,
             // because the clone copies only the parts that are written.
-            Step::new(&mut self.state.clone(), self.wall_ms).carry_out(&plan)?;
+            Step::new(&mut self.state.clone(), self.wall_ms).execute(&plan)?;
         }
-        self.carry_out(&plan)
+        self.execute(&plan)
     }
 
     /// Executes the plan. Refuses only if a `whole` range doesn't fit in the reply.
-    fn carry_out(&mut self, plan: &Plan<'_>) -> Result<(Revision, Vec<OpReply>), Refusal> {
+    fn execute(&mut self, plan: &Plan<'_>) -> Result<(Revision, Vec<OpReply>), Refusal> {
         if plan.sequential != self.state.sequential {
             self.state.sequential = plan.sequential;
             self.digest.tag(TAG_SEQUENTIAL).number(plan.sequential);

@@ -57,7 +57,7 @@ struct Planning<'s, 'a, I> {
     /// sequential key must not collide. `None` until the first sequential put needs them.
     written: Option<(BTreeSet<&'a Bytes>, Vec<Interval>)>,
     /// The net change in each session's number of keys.
-    bonds: BTreeMap<SessionId, i64>,
+    bindings: BTreeMap<SessionId, i64>,
     deleted: usize,
     /// The spans of earlier deletions, in which a later deletion finds nothing.
     deleted_spans: IntervalSet,
@@ -75,7 +75,7 @@ impl<'a> Plan<'a> {
             sequential: state.sequential,
             list: list.clone(),
             written: None,
-            bonds: BTreeMap::new(),
+            bindings: BTreeMap::new(),
             deleted: 0,
             deleted_spans: IntervalSet::default(),
             joined: BTreeSet::new(),
@@ -101,7 +101,7 @@ impl<'a> Plan<'a> {
                 Op::Txn(_) => continue,
             });
         }
-        planning.check_bonds()?;
+        planning.check_bindings()?;
         if planning.deleted > 0 && state.nodes.is_founded() {
             let deleted =
                 ops.iter().filter_map(|op| if let Planned::Delete { keys, .. } = op { Some(keys) } else { None });
@@ -187,13 +187,13 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         match &before {
             Some(before) => {
                 check_claim_before(put, session, before)?;
-                self.count_bond(before.session(), -1);
+                self.count_binding(before.session(), -1);
                 self.prev_bytes += if put.prev { before.size() as u64 } else { 0 };
             }
             None if joins => self.join(put)?,
             None => {}
         }
-        self.count_bond(session, 1);
+        self.count_binding(session, 1);
         Ok(PlannedPut { put, key, session, before, joins })
     }
 
@@ -239,7 +239,7 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
                 }
                 self.deleted += 1;
                 check_limit("deleted keys", self.deleted, DELETE_KEYS_MAX)?;
-                self.count_bond(before.session(), -1);
+                self.count_binding(before.session(), -1);
                 self.prev_bytes += if delete.prev { before.size() as u64 } else { 0 };
                 keys.push(before.own_key());
             }
@@ -247,14 +247,14 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         Ok(keys)
     }
 
-    fn count_bond(&mut self, session: Option<SessionId>, change: i64) {
+    fn count_binding(&mut self, session: Option<SessionId>, change: i64) {
         if let Some(session) = session {
-            *self.bonds.entry(session).or_insert(0) += change;
+            *self.bindings.entry(session).or_insert(0) += change;
         }
     }
 
-    fn check_bonds(&self) -> Result<(), Refusal> {
-        for (id, change) in self.bonds.iter().filter(|(_, change)| **change > 0) {
+    fn check_bindings(&self) -> Result<(), Refusal> {
+        for (id, change) in self.bindings.iter().filter(|(_, change)| **change > 0) {
             let keys = self.state.sessions.get(*id).map_or(0, |session| session.keys.len());
             check_limit("session keys", keys.saturating_add_signed(*change as isize), SESSION_KEYS_MAX)?;
         }

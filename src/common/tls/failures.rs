@@ -14,7 +14,7 @@ pub(crate) const PLAIN: &str = "it does not speak TLS, which this port requires"
 
 /// Why a handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum HandshakeFailure {
     /// The two sides don't trust each other, or one of them doesn't speak TLS. An operator must fix
     /// it.
     Untrusted(String),
@@ -36,12 +36,12 @@ pub(crate) enum Side<'a> {
 
 /// Explains why a handshake failed. Call it right after the failure and on the same thread, because
 /// it takes the refused certificate from a thread-local.
-pub(crate) fn explain(error: &io::Error, side: Side<'_>) -> Why {
+pub(crate) fn explain(error: &io::Error, side: Side<'_>) -> HandshakeFailure {
     let refused = verifiers::refused();
     match tls_error(error) {
         Some(error) => explain_tls(error, side, refused.as_ref()),
-        None if error.kind() == io::ErrorKind::UnexpectedEof => Why::Closed,
-        None => Why::Broken(error.to_string()),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => HandshakeFailure::Closed,
+        None => HandshakeFailure::Broken(error.to_string()),
     }
 }
 
@@ -49,28 +49,32 @@ fn tls_error(error: &io::Error) -> Option<&Error> {
     error.get_ref().and_then(|inner| inner.downcast_ref::<Error>())
 }
 
-fn explain_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> Why {
+fn explain_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> HandshakeFailure {
     let dialling = matches!(side, Side::Dialling { .. });
     match error {
-        Error::InvalidCertificate(error) => Why::Untrusted(match side {
+        Error::InvalidCertificate(error) => HandshakeFailure::Untrusted(match side {
             Side::Dialling { host, ca, .. } => {
-                format!("the server's certificate {}", by_a_client(error, host, ca, refused))
+                format!("the server's certificate {}", describe_for_client(error, host, ca, refused))
             }
             Side::Serving { ca, .. } => format!("its certificate {}", certificate(error, ca, refused)),
         }),
-        Error::NoCertificatesPresented => Why::Untrusted("it presented no certificate, and one is required".to_owned()),
-        Error::InvalidMessage(_) | Error::InappropriateMessage { .. } if dialling => Why::Untrusted(
+        Error::NoCertificatesPresented => {
+            HandshakeFailure::Untrusted("it presented no certificate, and one is required".to_owned())
+        }
+        Error::InvalidMessage(_) | Error::InappropriateMessage { .. } if dialling => HandshakeFailure::Untrusted(
             "the server does not speak TLS at this port: connect without TLS, or switch it on there".to_owned(),
         ),
-        Error::InvalidMessage(_) => Why::Untrusted(PLAIN.to_owned()),
-        Error::AlertReceived(alert) => by_alert(*alert, side),
-        Error::PeerIncompatible(why) => Why::Untrusted(format!("no version or cipher of TLS in common: {why:?}")),
-        other => Why::Broken(other.to_string()),
+        Error::InvalidMessage(_) => HandshakeFailure::Untrusted(PLAIN.to_owned()),
+        Error::AlertReceived(alert) => explain_alert(*alert, side),
+        Error::PeerIncompatible(why) => {
+            HandshakeFailure::Untrusted(format!("no version or cipher of TLS in common: {why:?}"))
+        }
+        other => HandshakeFailure::Broken(other.to_string()),
     }
 }
 
 /// Interprets the alert with which the other side aborted the handshake.
-fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
+fn explain_alert(alert: AlertDescription, side: Side<'_>) -> HandshakeFailure {
     let (Side::Dialling { lacks, .. } | Side::Serving { lacks, .. }) = side;
     // The alert gives no details, so suggest the known flaws of this side's certificate.
     let likely = lacks.map_or_else(String::new, |lacks| format!(": {lacks}"));
@@ -81,12 +85,12 @@ fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
             | AlertDescription::CertificateExpired
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnsupportedCertificate => {
-                Why::Untrusted(format!("it refuses this server's certificate ({alert:?}){likely}"))
+                HandshakeFailure::Untrusted(format!("it refuses this server's certificate ({alert:?}){likely}"))
             }
-            other => Why::Broken(format!("it broke off ({other:?})")),
+            other => HandshakeFailure::Broken(format!("it broke off ({other:?})")),
         };
     };
-    Why::Untrusted(match alert {
+    HandshakeFailure::Untrusted(match alert {
         AlertDescription::CertificateRequired => {
             "the server requires a client certificate: give one, with its key".to_owned()
         }
@@ -111,13 +115,13 @@ fn by_alert(alert: AlertDescription, side: Side<'_>) -> Why {
         | AlertDescription::NoApplicationProtocol => {
             format!("the server speaks another version of TLS, or another protocol ({alert:?})")
         }
-        other => return Why::Broken(format!("the server broke off ({other:?})")),
+        other => return HandshakeFailure::Broken(format!("the server broke off ({other:?})")),
     })
 }
 
 /// Describes why a client refuses a server's certificate, worded to follow "the server's
 /// certificate".
-fn by_a_client(error: &CertificateError, host: &str, ca: &str, refused: Option<&Refused>) -> String {
+fn describe_for_client(error: &CertificateError, host: &str, ca: &str, refused: Option<&Refused>) -> String {
     match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             let wrong = certificate(error, ca, refused);
