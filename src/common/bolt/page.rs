@@ -27,7 +27,7 @@ const SUMMED_BYTES: usize = 56;
 /// The contents of a meta page: where the database's root is, and how large the database is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// The page size in bytes.
+    /// The page size, in bytes.
     pub page_bytes: u32,
     /// The root page of the tree of buckets.
     pub root: u64,

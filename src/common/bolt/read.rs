@@ -7,10 +7,10 @@ use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind
 
 /// The page sizes that bbolt supports, as powers of two: 1 KiB to 16 MiB.
 const PAGE_BITS: std::ops::RangeInclusive<u32> = 10..=24;
-/// The largest page, including its overflow. It fits the largest request that etcd can be
-/// configured to accept.
+/// Maximum size of a page, including its overflow pages. It fits the largest request that etcd can
+/// be configured to accept.
 const RUN_BYTES_MAX: u64 = 256 << 20;
-/// The greatest height of a tree. Even with two keys on each page, no file needs more.
+/// Maximum height of a tree. Even with only two keys on each page, no real file needs more levels.
 const HEIGHT_MAX: usize = 48;
 
 /// A bbolt database that is open for reading.
@@ -100,7 +100,8 @@ impl<R: Read + Seek> Database<R> {
             _ => Ok(()),
         };
         match number64(&place, 0) {
-            // A small bucket is stored inline: its page follows in the value.
+            // A root page of 0 means a small bucket that is stored inline: its page is part of the
+            // value.
             Some(0) => {
                 let page = place.get(BUCKET_BYTES..).unwrap_or_default();
                 elements(page)

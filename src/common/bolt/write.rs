@@ -128,7 +128,8 @@ impl Bucket {
         bucket
     }
 
-    /// Returns the index of the first leaf entry below an element of a tree level.
+    /// Returns the index of the first bucket entry in the subtree under `element`, at this height
+    /// of the tree.
     fn first(&self, height: usize, element: usize) -> usize {
         self.levels[..height].iter().rev().fold(element, |element, below| below[element].element)
     }

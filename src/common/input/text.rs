@@ -71,7 +71,7 @@ pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
 }
 
 /// Detects artifacts of copy and paste in an unparsable line, such as Markdown fences or
-/// typographic quotes. Returns a hint for the error message.
+/// typographic quotes. Returns a hint to append to the error message.
 pub fn pasted(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
         return Some("it is the fence around code in Markdown: leave such lines out");
@@ -98,7 +98,7 @@ fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
         [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
         _ => {
             let mut rest = bytes;
-            // There may be two marks, if a program added one before the editor's.
+            // Strip repeatedly: a file has two marks if a program added one before the editor's.
             while let Some(after) = rest.strip_prefix("\u{feff}".as_bytes()) {
                 rest = after;
             }
@@ -111,7 +111,7 @@ fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
 fn zeros(bytes: &[u8]) -> NotText {
     let zeros = |from: usize| bytes.iter().skip(from).step_by(2).filter(|byte| **byte == 0).count();
     let (even, odd) = (zeros(0), zeros(1));
-    // In Latin text as UTF-16, every other byte is zero.
+    // If Latin text is encoded as UTF-16, every other byte is zero.
     if even.max(odd) * 4 > bytes.len() && even.min(odd) * 8 < even.max(odd) {
         NotText::Unmarked
     } else {

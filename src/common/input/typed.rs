@@ -94,7 +94,8 @@ fn unquoted(typed: &str) -> Result<(&str, bool), Unclear> {
     let bare = typed.trim();
     for (open, close) in QUOTES {
         let inner = bare.strip_prefix(*open).and_then(|rest| rest.strip_suffix(*close));
-        // `"a","b"` is a list, whose quotes belong to its items.
+        // Strip the quotes only if there are none inside: `"a","b"` is a list, whose quotes belong
+        // to its items.
         if let Some(inner) = inner.filter(|inner| !inner.contains([*open, *close])) {
             return Ok((inner.trim(), *open == '\''));
         }

@@ -56,7 +56,7 @@ pub fn number<N: TryFrom<u64>>(range: RangeInclusive<u64>) -> impl Fn(&str) -> R
         if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
             return Err("write a whole number in plain digits, for example 1000".to_owned());
         }
-        // A number that is too large for 64 bits is beyond the range, too.
+        // A number that overflows 64 bits is reported as out of range, too.
         let number = digits.parse().ok().filter(|number| range.contains(number));
         number.and_then(|number| N::try_from(number).ok()).ok_or_else(|| match *range.end() {
             u64::MAX => format!("it must be a number from {} to 2^64 - 1", range.start()),

@@ -12,7 +12,7 @@ pub const LEEWAY: u64 = 60;
 /// Maximum bytes of a claim that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
 
-/// The claims of a token with a valid signature. Missing claims are null.
+/// The claims of a token whose signature is valid. A missing claim is `Value::Null`.
 #[derive(Deserialize)]
 pub(super) struct Claims {
     #[serde(default)]

@@ -7,7 +7,7 @@ use serde_json::Value;
 pub(crate) struct Key {
     pub id: Option<String>,
     pub key: DecodingKey,
-    /// The only algorithm that this key verifies (RFC 8725, section 3.1).
+    /// If the JWK names an algorithm, the key verifies only that one (RFC 8725, section 3.1).
     algorithm: Option<Algorithm>,
 }
 

@@ -37,8 +37,8 @@ const NO_OBJECT: &str = "the token's claims are no JSON object";
 
 /// Maximum size of a key file. A larger one must be the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// The supported algorithms. None uses a shared secret, with which every server that verifies a
-/// token could also forge one.
+/// The supported algorithms. HMAC is left out, because with a shared secret every server that
+/// verifies tokens could also forge them.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -194,8 +194,8 @@ impl Issuer {
         let keys = self.keys.lock().keys.clone();
         let is_named = |key: &&Key| header.kid.is_some() && key.id == header.kid;
         let named = keys.iter().any(|key| is_named(&key));
-        // Let the library check only the signature: its errors don't say which value a claim must
-        // have.
+        // Let the library check only the signature. We check the claims ourselves, because the
+        // library's errors don't say which value was expected.
         let mut signature_alone = Validation::new(header.alg);
         (signature_alone.validate_exp, signature_alone.validate_aud) = (false, false);
         signature_alone.required_spec_claims.clear();

@@ -82,8 +82,8 @@ impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, S
                 silence.heard = true;
             }
             match &message {
-                // No wake-up is needed: `Answered` polls this stream, and checks the flag
-                // afterwards.
+                // Note the ping. No wake-up is needed, because `Answered` polls this stream and
+                // then checks the flag.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
                 None => return Poll::Ready(Some(Err(Status::cancelled("the other side has disconnected")))),
                 Some(_) => return Poll::Ready(message),
@@ -96,7 +96,7 @@ impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, S
     }
 }
 
-/// Detects a silent peer, by checking twice in each `silence_max` whether anything arrived.
+/// Detects a silent peer: twice per `silence_max`, it checks whether any message has arrived.
 struct SilenceDetector {
     heard: bool,
     checks: Interval,

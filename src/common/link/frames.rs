@@ -9,8 +9,8 @@ use tonic::Status;
 
 /// Messages that are ready at the same time are batched into one write, up to about this size.
 pub(crate) const WRITE_BATCH_BYTES: usize = 8 << 10;
-/// The initial size of a link's read and write buffers. It is small because a server cycles through
-/// thousands of links, whose buffers should stay in the CPU's cache.
+/// The initial size of a link's read and write buffers. It is small, so that the buffers of
+/// thousands of links stay in the CPU's cache.
 pub(crate) const BUFFER_BYTES: usize = 1 << 10;
 
 /// The codec that encodes `Sent` messages and decodes `Incoming` ones.

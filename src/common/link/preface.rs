@@ -1,5 +1,5 @@
-//! The first bytes from both sides of a link: a name, a version, and the kind. HTTP begins with
-//! another byte.
+//! The preface that both sides of a link send first: a magic name, a version, and the link's kind.
+//! Its first byte differs from HTTP's, so both can share a port.
 
 use std::io;
 

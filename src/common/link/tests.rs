@@ -98,7 +98,7 @@ async fn older_clients_get_a_link_and_older_members_decline_one() {
     let mut heard = [0; preface::BYTES];
     here.read_exact(&mut heard).await.unwrap();
     assert_eq!(heard, former);
-    // An older member knows only the former preface, and closes the connection at any other.
+    // An older member knows only the old preface, and closes the connection if it gets any other.
     assert_ne!(Kind::Calls.preface(), former);
 }
 

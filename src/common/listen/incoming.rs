@@ -235,7 +235,7 @@ pub struct Connection {
     is_link: bool,
     /// The timeout for the first byte; `None` once it has arrived.
     silence: Option<Pin<Box<Sleep>>>,
-    /// Bytes that were peeked at, and not yet read.
+    /// Bytes that were read ahead to detect the protocol. The next read returns them first.
     ahead: Vec<u8>,
     /// The time of the last read, tracked only after a caller has asked for it.
     last_heard: Option<LastHeard>,

@@ -7,9 +7,9 @@ use std::time::Duration;
 /// read.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
-/// The number of calls that a connection polls, or a pipeline starts, in one turn. It is small
-/// enough that ten busy connections delay another by only milliseconds, and large enough to batch
-/// their writes.
+/// Maximum number of calls that a connection polls, or a pipeline starts, before it yields to other
+/// connections. It is small enough that ten busy connections delay another by only milliseconds,
+/// and large enough to batch their writes.
 pub const CALLS_PER_TURN: usize = 64;
 
 /// Maximum number of open connections. A client has two: one for gRPC, which takes about 30 KiB
@@ -25,15 +25,16 @@ pub const FILES_RESERVED: usize = 256;
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2048;
 
 /// Maximum number of long-lived calls on one connection: streams, and waits for a lock. More are
-/// refused. They have their own limit, or a client that waits for many locks couldn't release any.
+/// refused. They have a limit of their own, because otherwise a client that waits for many locks
+/// would have no capacity left to release any.
 pub const LASTING_CALLS_MAX: usize = 32_768;
 
-/// Maximum number of open requests on an HTTP/2 connection, including those that wait for others to
-/// finish.
+/// Maximum number of open requests on an HTTP/2 connection, including those queued behind the limit
+/// on concurrent calls.
 pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;
 
-/// The timeout for a connection's first byte. Load balancers and browsers open connections ahead of
-/// need, and keep them for a minute.
+/// The timeout for a connection's first byte. Load balancers and browsers open connections before
+/// they need them, and leave them idle for up to a minute.
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// The timeout for a TLS handshake, and for the preface of HTTP/2 or of a link.
@@ -58,18 +59,18 @@ pub const HEADER_BYTES_MAX: u32 = 16 << 10;
 /// How long a request's headers may take over HTTP/1.1.
 pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long an HTTP/1.1 connection may idle between requests. A load balancer must close it first,
-/// or it may send a request into a closing connection. By default, Amazon's close after one minute,
-/// and Google's after ten.
+/// How long an HTTP/1.1 connection may idle between requests. It must exceed the idle timeout of
+/// load balancers, or they may send a request on a connection that we are closing. By default,
+/// Amazon's time out after one minute, and Google's after ten.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 
 /// The size of an HTTP/1.1 connection's read and write buffers, which also limits a request's
 /// headers.
 pub const HTTP1_BUFFER_BYTES: usize = 64 << 10;
 
-/// Bytes that a connection may send on one stream before the server has read them: one whole
-/// message.
+/// The flow-control window of one stream: the bytes that a client may send before the server has
+/// read them. It fits one whole message.
 pub const STREAM_WINDOW_BYTES: u32 = MESSAGE_BYTES_MAX as u32;
 
-/// Bytes that a connection may send on all its streams before the server has read them.
+/// The flow-control window of a whole connection, shared by all its streams.
 pub const CONNECTION_WINDOW_BYTES: u32 = 2 * STREAM_WINDOW_BYTES;

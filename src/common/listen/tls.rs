@@ -9,8 +9,8 @@ pub struct TlsFiles {
     pub cert: PathBuf,
     /// The certificate's private key, in PEM.
     pub key: PathBuf,
-    /// The CAs of the certificates that callers must present, PEM. Without it, callers need no
-    /// certificate.
+    /// The PEM file with the CAs that must have signed callers' certificates. If `None`, callers
+    /// need no certificate.
     pub ca: Option<PathBuf>,
 }
 

@@ -44,7 +44,8 @@ impl Certificate {
     }
 }
 
-/// Gets the certificates from a callback, since only the TLS code knows when they were renewed.
+/// The source of the certificates' expiry times. It is a callback, because only the TLS code knows
+/// when certificates were renewed.
 #[derive(Debug)]
 pub struct Certificates(OnceLock<fn() -> Vec<Certificate>>);
 

@@ -40,7 +40,7 @@ impl Bounds {
         ],
         per_unit: SECOND,
     };
-    /// For the time that programs wait for a lock, or hold it.
+    /// Bounds for the time that clients wait for a lock, or hold it.
     pub const LOCK: Self = Self {
         limits: &[
             10 * MILLI,
@@ -54,7 +54,7 @@ impl Bounds {
         ],
         per_unit: SECOND,
     };
-    /// For the number of requests in an entry.
+    /// Bounds for the number of requests in a log entry.
     pub const REQUESTS: Self = Self { limits: &[1, 2, 4, 8, 16, 32, 64, 128], per_unit: 1 };
 }
 

@@ -2,7 +2,8 @@
 
 use crate::Text;
 
-/// Writes the figures to a [text of full names](Text::of_full_names). Only Linux has them.
+/// Writes the process metrics to a [collector without a name prefix](Text::of_full_names). They are
+/// only available on Linux.
 pub fn write(text: &mut Text) {
     for (name, kind, help, value) in figures().into_iter().flatten() {
         text.single(name, kind, help, value);

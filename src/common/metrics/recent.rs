@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-/// Number of durations kept, which is more than the operations in flight at a time.
+/// The number of durations kept. It exceeds the number of operations that can be in flight at once.
 const KEPT: usize = 64;
 
 /// A ring buffer of recent durations. Only one thread at a time may add to it.

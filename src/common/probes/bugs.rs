@@ -39,7 +39,7 @@ bank! {
     /// The client counts its lease from the renewal's response, instead of from sending the
     /// request.
     RenewalFromReceipt = "renewal-from-receipt",
-    /// A snapshot forgets the counter that tokens come from.
+    /// A snapshot omits the revision counter, from which fencing tokens come.
     TokenResetBySnapshot = "token-reset-by-snapshot",
     /// A snapshot forgets the queues.
     QueueMissingInSnapshot = "queue-missing-in-snapshot",
@@ -51,7 +51,7 @@ bank! {
     WatchResumesLate = "watch-resumes-late",
     /// A watch resumes one revision too early.
     WatchResumesEarly = "watch-resumes-early",
-    /// An event is delivered before its entry is committed.
+    /// A watch delivers an event before its entry is committed.
     UncommittedEvent = "uncommitted-event",
     /// A watch reports progress past events that it hasn't sent yet.
     ProgressAhead = "progress-ahead",
@@ -61,11 +61,11 @@ bank! {
     SnapshotInTwoSteps = "snapshot-in-two-steps",
     /// The log is purged before the snapshot that covers it is durable.
     PurgeBeforeSnapshot = "purge-before-snapshot",
-    /// A voter is swapped for another without a joint configuration.
+    /// One voter is replaced by another in a single step, without a joint configuration.
     VoterSwappedInOneStep = "voter-swapped-in-one-step",
     /// The result of applying an entry depends on the order of a hash map.
     HashMapOrder = "hash-map-order",
-    /// An expired owner's late release frees its successor.
+    /// A late release by an expired owner releases the lock's next owner.
     ReleaseFreesSuccessor = "release-frees-successor",
     /// A waiter that gave up stays in the queue.
     CancelledWaiterStays = "cancelled-waiter-stays",
@@ -161,7 +161,7 @@ bank! {
     ZkLocalSequence = "zk-local-sequence",
     /// A query for the claim ahead of the caller's sees only waiters, and misses the owner.
     PredecessorMissed = "predecessor-missed",
-    /// A put that changes a leader's value wakes no observer.
+    /// A put that changes an election leader's value doesn't notify the observers.
     PutProclaimsUnseen = "put-proclaims-unseen",
     /// A retried write is refused for lack of rights, although its first attempt succeeded.
     FirstAnswerForgotten = "first-answer-forgotten",
@@ -189,20 +189,21 @@ bank! {
     ClockSetBack = "clock-set-back",
     /// A read reuses a leadership confirmation from before the read began.
     ReadJoinsRound = "read-joins-round",
-    /// The client doesn't withdraw a lock request that arrives after the release.
+    /// The client doesn't withdraw a lock request that reaches the cluster after the client has
+    /// released the lock.
     LateClaimStays = "late-claim-stays",
     /// A read at the oldest revision that is kept is refused as compacted.
     OldestRevisionRefused = "oldest-revision-refused",
     /// After loading a snapshot, a read at the oldest retained revision returns the next revision's
     /// data.
     OldestVersionMissing = "oldest-version-missing",
-    /// Of two sessions that are renewed at exactly their deadline, the second counts as alive.
+    /// When two sessions are renewed exactly at their deadline, the second one counts as alive.
     ExpiredSessionRenewed = "expired-session-renewed",
     /// A grant that follows from an expiry doesn't wake the waiter.
     ExpiryWakesNobody = "expiry-wakes-nobody",
-    /// A restore keeps waiting claims, with their old tokens.
+    /// A restore from a backup keeps the waiting claims, with their old tokens.
     RestoreKeepsWaiters = "restore-keeps-waiters",
-    /// A restore continues with the backup's revision.
+    /// A restore from a backup continues at the backup's revision, instead of jumping ahead.
     RestoreWithoutJump = "restore-without-jump",
     /// A restore doesn't give sessions their whole TTL.
     RestoreKeepsDeadlines = "restore-keeps-deadlines",
@@ -233,7 +234,8 @@ bank! {
     SetInTwoEntries = "set-in-two-entries",
     /// A member keeps a lock set whose tokens aren't consecutive.
     SetTokensUnchecked = "set-tokens-unchecked",
-    /// A member reports a grant after a requeue with an unknown outcome.
+    /// A member reports a lock set as granted after it has tried to requeue the set, with an
+    /// unknown outcome.
     GrantAfterUnknownRequeue = "grant-after-unknown-requeue",
 }
 

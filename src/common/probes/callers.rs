@@ -28,7 +28,7 @@ pub struct Line(Shared<BoxFuture<'static, Departure>>);
 enum Departure {
     /// The reset arrives after this delay.
     After(Duration),
-    /// The reset is lost. The server notices when the connection stops answering.
+    /// The stream's reset is lost, so the server notices only when its keepalive times out.
     Silent,
     /// The caller got its answer.
     Answered,
@@ -43,8 +43,8 @@ impl Caller {
         (Self { to: server, gone: Some(gone) }, Line(line.boxed().shared()))
     }
 
-    /// Waits for the answer. An error counts as a cancellation, since it may be the caller's
-    /// timeout.
+    /// Waits for the call's answer. If the call fails, the server sees a cancellation, since the
+    /// error may be the caller's own timeout.
     pub async fn waits_for<T, E>(mut self, call: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let answer = call.await;
         if answer.is_ok() {
@@ -55,7 +55,8 @@ impl Caller {
 
     fn notify(&mut self, departure: Departure) {
         if let Some(gone) = self.gone.take() {
-            // Sending fails if the call was never made.
+            // Ignore the error, which means that the request was never sent, so no server is
+            // listening.
             let _ = gone.send(departure);
         }
     }

@@ -5,9 +5,10 @@ use std::cell::RefCell;
 /// The effects of one entry. Each list is in the order of application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The leader's stamp on the entry, in milliseconds; 0 if it has none.
+    /// The leader's timestamp on the entry, in milliseconds; 0 if it has none.
     pub stamp_ms: u64,
-    /// Sessions that were renewed. A renewal's reply doesn't name its session.
+    /// The sessions that were renewed. They are listed here because a renewal's reply doesn't name
+    /// them.
     pub renewed: Vec<u64>,
     /// Sessions that were closed.
     pub closed: Vec<u64>,

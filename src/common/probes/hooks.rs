@@ -93,7 +93,8 @@ pub enum Happening {
     NumberedWriteSent,
     /// A session is about to expire.
     SessionNearEnd,
-    /// A client is about to write, and to read on this member as soon as it has the answer.
+    /// A client is about to write, and will read from this member as soon as the write is
+    /// acknowledged.
     ReadFollowsWrite,
     /// A client is about to ask for a lock that it releases at once. The event is attributed to the
     /// leader.

@@ -32,9 +32,9 @@ marks! {
     LEVEL_RAISED = "feature level was raised",
     /// The access rules changed between a write's admission and its application.
     RULES_CHANGED = "rules changed while a write was on its way",
-    /// A write of a connection came before its predecessor.
+    /// A connection's write arrived before the write that precedes it.
     PREDECESSOR_MISSING = "write of a connection overtook the one before it",
-    /// A write came over a connection that its session had left.
+    /// A write arrived over a connection after its session had moved to another one.
     ATTACHED_ELSEWHERE = "write came over a connection that was left",
     /// A semaphore was given fewer permits than it had owners.
     OWNERS_ABOVE_PERMITS = "permits were made fewer than owners",
@@ -46,7 +46,7 @@ marks! {
     LEADERSHIP_TRANSFERRED = "leadership was transferred",
     /// A new leader took over the clock while sessions existed.
     SESSIONS_TAKEN_OVER = "new leader took over sessions",
-    /// A leader noticed its own pause, and left that time out of the state's clock.
+    /// A leader noticed that it had been paused, and didn't count the pause in the state's clock.
     LEADER_PAUSED = "leader noticed that it was paused",
     /// A former leader, or one without a quorum, was asked for a linearizable read.
     READ_ON_FORMER_LEADER = "linearizable read refused by a former leader",
@@ -117,7 +117,8 @@ marks! {
     OTHER_INSTANCE = "server reported a second cluster",
 }
 
-/// An operator found a quarantined member. Only faults beyond the guarantees cause that.
+/// An operator found a quarantined member. That happens only under faults that the guarantees don't
+/// cover.
 pub const QUARANTINED: &str = "member was quarantined";
 
 /// Replication asked for purged entries. This mark is counted, but the seeds aren't required to

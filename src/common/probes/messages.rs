@@ -6,9 +6,9 @@ use madsim::{task::spawn, time::sleep};
 
 use crate::hooks::{Fate, Happening, Message, applies, apply_time, confirm_time, fate, happened, part_gap};
 
-/// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees.
-/// The message may leave after the sender stops waiting, and continue after the sender is gone. The
-/// sender gets `lost` if the message is lost.
+/// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees. A
+/// delayed message is still delivered if the sender stops waiting or crashes. The sender gets
+/// `lost` if the message is lost.
 pub async fn pass<T, F>(kind: &'static str, to: u64, from_server: bool, lost: T, call: impl Fn() -> F) -> T
 where
     T: Send + 'static,

@@ -213,7 +213,8 @@ impl AsyncWrite for TcpStream {
                 return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
             }
             if state.reader_gone {
-                // The writer doesn't know yet that the reader has gone.
+                // Accept and discard the bytes: the writer doesn't know yet that the reader has
+                // gone.
                 return Poll::Ready(Ok(bytes.len()));
             }
             let space = WINDOW_BYTES.saturating_sub(state.unread);
@@ -307,7 +308,8 @@ impl State {
         Ok(arrived.len().min(to.len()))
     }
 
-    /// Consumes this many bytes. The segment that ends the stream stays.
+    /// Consumes this many received bytes. The empty segment that marks the end of the stream is
+    /// never consumed.
     fn forget(&mut self, length: usize) {
         let first = self.segments.front_mut().and_then(|segment| segment.bytes.as_mut());
         if let Some(bytes) = first.filter(|_| length > 0) {

@@ -61,7 +61,7 @@ pub struct Connector {
     logged: Option<Logged>,
 }
 
-/// The last warning for each address, and its time.
+/// For each address, the last warning that was logged and its time.
 type Logged = Arc<Mutex<HashMap<String, (String, Instant)>>>;
 
 impl fmt::Debug for Connector {

@@ -73,7 +73,7 @@ fn explain_tls(error: &Error, side: Side<'_>, refused: Option<&Refused>) -> Hand
     }
 }
 
-/// Interprets the alert with which the other side aborted the handshake.
+/// Explains the TLS alert with which the other side aborted the handshake.
 fn explain_alert(alert: AlertDescription, side: Side<'_>) -> HandshakeFailure {
     let (Side::Dialling { lacks, .. } | Side::Serving { lacks, .. }) = side;
     // The alert gives no details, so suggest the known flaws of this side's certificate.

@@ -84,7 +84,7 @@ impl Source {
 /// The certificate, key and CAs that one side of a connection uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Group {
-    /// This side's certificate, with the intermediate ones after it, and its key.
+    /// This side's certificate chain (leaf first), and its private key.
     pub identity: Option<(Source, Source)>,
     /// The CAs that sign the other side's certificates. Without them, a server doesn't ask for
     /// client certificates.

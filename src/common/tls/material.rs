@@ -130,8 +130,8 @@ fn pair((cert, cert_pem): (&Source, &[u8]), (key, key_pem): (&Source, &[u8])) ->
 }
 
 /// Returns the last second in which a whole chain is valid. Fails if the first certificate has
-/// expired or isn't valid yet. An expired intermediate is no error, since the other side may have a
-/// renewed one.
+/// expired or isn't valid yet. An expired intermediate certificate is no error, since the other
+/// side may have a renewed one.
 fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<UnixTime, TlsError> {
     let mut times = chain.iter().map(validity);
     let first = times.next().flatten();

@@ -104,7 +104,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         self.state.lock().current.clone()
     }
 
-    /// Whether a reload is due. Among concurrent callers, only one gets true.
+    /// Whether a reload is due. If several callers ask at once, only one gets true.
     fn is_due(&self) -> bool {
         if !self.group.can_change() {
             return false;

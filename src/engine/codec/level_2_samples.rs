@@ -82,7 +82,7 @@ pub fn requests() -> Vec<Request> {
     let mut requests: Vec<Request> = commands().into_iter().map(Request::from).collect();
     let compact = Command::Compact { revision: 1 };
     requests.push(Request { connection: u64::MAX, ..compact.clone().into() });
-    // An anonymous caller must stay distinct from no caller.
+    // Encoding must keep an anonymous caller distinct from no caller.
     requests.push(Request { by: Some(Caller::default()), ..compact.clone().into() });
     let by = Some(Caller { principal: "alice".to_owned(), rules: 3 });
     requests.push(Request { by, ..compact.into() });

@@ -108,9 +108,10 @@ pub fn restore(mut next: impl FnMut() -> io::Result<Option<pb::StateRecord>>) ->
             None
         })
     });
-    // Fuse the iterator: `restore` asks for another record after the trailer, to check for the end.
+    // Fuse the iterator, because `restore` asks for another record after the trailer, to check that
+    // none follows.
     let state = State::restore(records.fuse());
-    // Prefer the read error, which is the cause of any missing records.
+    // If reading failed, report that error: it explains any records that `restore` found missing.
     match error {
         Some(error) => Err(error),
         None => state.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),

@@ -32,8 +32,8 @@ pub struct Leadership {
     pub leader: Option<u64>,
     /// Whether this node is the elected leader.
     pub is_me: bool,
-    /// This node has no leader, and no election is about to give it one. Requests should fail at
-    /// once, so that clients try another member.
+    /// Whether this node has no leader, and no election is about to give it one. Requests should
+    /// then fail at once, so that clients try another member.
     pub cut_off: bool,
 }
 

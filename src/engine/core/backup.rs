@@ -49,8 +49,8 @@ pub enum BadJump {
 }
 
 impl State {
-    /// Returns the oldest [level](crate::levels) that can hold this state's contents, but not below
-    /// level 2, which has the same file format as level 1. A backup names this level, so that older
+    /// Returns the oldest [level](crate::levels) that can hold this state's contents. It is at
+    /// least 2, because level 1 has the same file format. A backup names this level, so that older
     /// versions can read it. A restored cluster raises its level again.
     pub fn backup_level(&self) -> u32 {
         // The backup needs level 4 if a node has something that level 3 can't handle: a
@@ -111,7 +111,7 @@ impl State {
         for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {
             step.delete_or_release(&mut draft, key, &mut queues);
         }
-        // No claim waits any more, so this grants nothing.
+        // No waiters are left, so this grants nothing. It only removes empty queues.
         queues.iter().for_each(|name| step.settle(name));
         step.commit(draft);
         attached().for_each(|(id, _)| self.sessions.remove(id));

@@ -50,7 +50,7 @@ impl Step<'_> {
         self.claimed(&claim.name, token)
     }
 
-    /// Handles a repeated request for an existing claim, which keeps its position in the queue.
+    /// Handles a repeated request for an existing claim. The claim keeps its position in the queue.
     fn claim_again(&mut self, claim: &Claim, token: Token) -> Result<Reply, Refusal> {
         let queue = self.state.queues.get(&claim.name).ok_or(Refusal::TokenStale { token })?;
         let queued = queue.get(token).ok_or(Refusal::TokenStale { token })?;

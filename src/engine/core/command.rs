@@ -116,8 +116,8 @@ pub enum Command {
     SetPermits {
         /// Name of the queue.
         name: Bytes,
-        /// The number of permits, from 1 to 1048576. 0 lets the claims decide again, which requires
-        /// a queue without semaphore claims.
+        /// The number of permits, from 1 to 1048576. 0 removes the setting, so that the claims
+        /// decide again; that is refused while the queue has semaphore claims.
         permits: u32,
     },
     /// Change the value of an owner's claim.
@@ -183,8 +183,8 @@ impl OpenSession {
 /// see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// Only the principal that opened the session, or an admin, may act for it. Any caller may if
-    /// it has no principal.
+    /// Only the principal that opened the session, or an admin, may act for it. If the session has
+    /// no principal, any caller may.
     #[default]
     Own,
     /// Any caller that may write all keys bound to the session may act for it.
@@ -285,8 +285,7 @@ pub struct Compare {
     pub relation: Relation,
     /// The field to compare, and the operand.
     pub target: Target,
-    /// If true, comparing the value of an absent key always fails. If false, that value is unequal
-    /// to every operand.
+    /// If true, every comparison of an absent key's value fails. If false, `NotEqual` holds for it.
     pub value_required: bool,
 }
 
@@ -401,7 +400,8 @@ pub enum PutClaim {
     /// Refuses to overwrite a claim: claims change through locks and elections.
     #[default]
     Refuse,
-    /// Changes the value of a claim, owner or not, if it is bound to the session of the put.
+    /// Allows changing a claim's value, whether it owns or waits, if the claim is bound to the
+    /// put's session.
     Change,
     /// Like `Change`, but an absent key becomes an exclusive claim of the put's session. The part
     /// of the key before its last slash names the queue.

@@ -57,7 +57,7 @@ impl KeysByRevision {
     pub fn place_in_revision(&self, index: usize) -> usize {
         let Some(revision) = self.0.get(index).map(PackedVersion::mod_revision) else { return 0 };
         let is_alike = |before: &usize| self.0[*before].mod_revision() == revision;
-        // Most revisions write one key.
+        // Fast path: most revisions write only one key, so check the previous key before searching.
         match index.checked_sub(1).filter(is_alike) {
             None => 0,
             Some(_) => index - self.0.partition_point(|version| version.mod_revision() < revision),

@@ -80,8 +80,8 @@ pub const SESSION_KEYS_MAX: usize = 10_000;
 pub const EXPIRIES_PER_ENTRY_MAX: usize = 256;
 /// Maximum number of replies in a session's retry table.
 pub const RETRY_REPLIES_MAX: usize = 64;
-/// Maximum bytes of replies in a session's retry table. It fits one value of the largest size, so
-/// that a retried put or delete finds its reply, plus a full table of small replies. Without a
+/// Maximum bytes of replies in a session's retry table. It fits a full table of small replies plus
+/// one value of the largest size, so that a retried put or delete always finds its reply. Without a
 /// limit, one session could hold a hundred times as much in every member's memory. Excess replies
 /// are evicted, oldest first, and their retries get [`crate::Refusal::ReplyNotKept`].
 pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
@@ -165,7 +165,7 @@ pub const fn at(level: u32) -> LevelLimits {
         // next page is one byte longer than the last key.
         limits.path_bytes_max = NODE_KEY_BYTES_MAX - 3;
         limits.node_data_bytes_max = RANGE_BYTES_MAX - 2 * NODE_KEY_BYTES_MAX;
-        // This is more operations than fit into ZooKeeper's default request size of 1 MiB.
+        // Allow more operations than fit into ZooKeeper's default request size of 1 MiB.
         limits.tree_ops_max = 1 << 16;
         limits.tree_bytes_max = (4 << 20) + 64 * 1024;
         limits.tree_acl_bytes_max = 32 << 20;

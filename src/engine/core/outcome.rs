@@ -27,7 +27,7 @@ pub struct Outcome {
     pub granted: Vec<Grant>,
     /// The claims that this entry ended, both owners and waiters.
     pub ended: Vec<Grant>,
-    /// The details of each claim in `ended`, in the same order.
+    /// The details of each claim in `ended`, at the same index.
     pub tenures: Vec<Tenure>,
     /// Names of queues whose owners or whose owners' values changed, sorted, each once.
     pub queues: Vec<Bytes>,

@@ -233,7 +233,8 @@ pub type ChangesAnswer = Vec<Arc<Change>>;
 pub struct Excess {
     /// The size that the history may have, measured like [`StatsAnswer::history_bytes`].
     pub bytes_max: u64,
-    /// Maximum number of revisions to compact at once, since compaction blocks applying.
+    /// Maximum number of revisions to compact at once, since no other entry is applied during a
+    /// compaction.
     pub revisions_max: usize,
 }
 

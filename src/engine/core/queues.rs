@@ -47,7 +47,8 @@ pub(crate) struct Queue {
     pub(crate) overtakers: imbl::OrdSet<Token>,
 }
 
-/// A claim's record in its queue. The claim's key holds its value and mod revision.
+/// A claim's record in its queue. The claim's value and mod revision are stored with its key, in
+/// the keyspace.
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedClaim {
     pub key: Bytes,
@@ -265,8 +266,9 @@ impl Queue {
         token <= self.frontier && self.claims.contains_key(&token)
     }
 
-    /// Whether keys other than the queue's claims may exist under its name. Once true, it stays
-    /// true until the queue is empty. It affects only the speed of range reads.
+    /// Whether keys other than the queue's claims may exist under its name. If not, a range read
+    /// over the name can be answered from the queue alone. Once true, it stays true until the queue
+    /// is empty. It affects only speed, never results.
     pub fn is_mixed(&self) -> bool {
         self.mixed
     }
@@ -397,7 +399,7 @@ impl Queue {
             }
             expected.count(queued.mode, 1);
             expected.claims.insert(*token, queued.clone());
-            // Owners stay owners when the number of permits falls.
+            // An existing owner keeps the semaphore when the number of permits is lowered.
             let stays = self.set_permits.is_some() && *token <= self.frontier && self.is_semaphore();
             let admitted = expected.admits(queued.mode) || (stays && matches!(queued.mode, Mode::Semaphore(_)));
             if expected.owners + 1 == expected.claims.len() && admitted {

@@ -30,8 +30,8 @@ pub(crate) struct Sessions {
     pub attached: usize,
 }
 
-/// The fixed overhead in [`Session::memory`]. Most of it is the maps of keys and replies, which
-/// take as much for one item as for ten.
+/// The fixed overhead per session in [`Session::memory`]. Most of it is the maps of keys and
+/// replies, which take as much memory for one item as for ten.
 const SESSION_BYTES: usize = 1280;
 
 /// The deadline of a closed session whose last keys aren't deleted yet.

@@ -49,7 +49,7 @@ pub enum Record {
     Remembered(Remembered),
     /// Permits that were set for a name.
     Permits(Permits),
-    /// One claim in a queue. Its key's version carries the value.
+    /// One claim in a queue. The claim's value is in the `Version` record of its key.
     Claim(Claim),
     /// One role.
     Role(Arc<Role>),
@@ -158,7 +158,8 @@ pub struct Claim {
     pub claimed_wall_ms: u64,
     /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
-    /// The claim's key, if a put created it under a non-standard name; otherwise empty.
+    /// The claim's key, if a put created it and it differs from `<name>/<session>`; otherwise
+    /// empty.
     pub key: Bytes,
 }
 

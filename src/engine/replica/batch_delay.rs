@@ -86,7 +86,8 @@ impl BatchDelay {
         let target = self.target.take();
         let paid = target.is_some_and(|target| target.paid(answered, queued, now));
         // The batch reached its target size, but more requests followed. Their clients may have
-        // been waiting for replies when the target was set, so delay once more.
+        // been waiting for replies when the target was set, so the target was too small. Delay once
+        // more.
         let repeat = !paid && !self.repeated && target.is_some_and(|target| answered >= most(target.requests));
         self.repeated = repeat;
         if !paid {
@@ -144,8 +145,8 @@ impl BatchDelay {
 }
 
 impl Target {
-    /// Whether the delay paid off for the batch that is answered now: few requests arrived while it
-    /// was in flight, and at a lower rate than during the delay.
+    /// Whether the delay paid off for the batch that has just been answered. It did if few requests
+    /// arrived while the batch was in flight, and at a lower rate than during the delay.
     fn paid(&self, batch: usize, arrived_since: usize, now: Instant) -> bool {
         let left = self.left.unwrap_or(self.begun);
         let (delayed, on_its_way) = (left - self.begun, now - left);

@@ -22,7 +22,7 @@ use http::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Replaces an unparsable authority. No host has this name.
+/// The placeholder that replaces an unparsable authority. No real host has this name.
 const NONE: &str = "-";
 
 /// The length of the client's preface, before its first frame.
@@ -39,7 +39,7 @@ const HAS_PRIORITY: u8 = 0x20;
 
 /// The index of `:authority`, with an empty value, in HPACK's static table.
 const AUTHORITY: usize = 1;
-/// The same name as a literal, plain and Huffman-coded.
+/// The name `:authority` as a literal string, plain and Huffman-coded.
 const AUTHORITY_NAMES: [&[u8]; 2] = [b":authority", b"\xb8\x3b\x53\x39\xec\x32\x7d\x7f"];
 
 /// Removes the placeholder authority from a request.
@@ -296,8 +296,8 @@ const CODE: [&[u8]; 16] = [
     b"<`{",
 ];
 
-/// Decodes a Huffman-coded string. Returns `None` at a character beyond the table, which no
-/// authority has.
+/// Decodes a Huffman-coded string. Returns `None` if it has a character that `CODE` omits, since no
+/// valid authority has one.
 fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut bits = coded.iter().flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);

@@ -79,8 +79,8 @@ where
         if is_short { Kind::Short } else { Kind::LongLived }
     }
 
-    /// Answers an HTTP/2 request. gRPC is served only here. Browsers use HTTP/2 only with TLS, so a
-    /// page can't reach gRPC through DNS rebinding.
+    /// Routes an HTTP/2 request to its handler. gRPC is served only over HTTP/2, which browsers use
+    /// only with TLS, so a web page can't reach gRPC through DNS rebinding.
     fn answer(
         &self,
         mut request: Request<RequestBody>,

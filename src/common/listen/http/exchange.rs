@@ -82,7 +82,8 @@ impl RequestBody {
         Self(stream)
     }
 
-    /// Polls for the next bytes. `None` at the end, and when the client has cancelled the stream.
+    /// Polls for the body's next bytes. Returns `None` at the end of the body, or if the client has
+    /// cancelled the stream.
     fn poll_data(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         Poll::Ready(match ready!(self.0.poll_data(context)) {
             Some(Ok(data)) => {
@@ -204,7 +205,8 @@ async fn send_body(mut stream: SendStream<Bytes>, mut body: Body) -> Result<(), 
         };
         match frame.into_data() {
             Ok(data) => {
-                // Reserve only one byte, because other streams can't use reserved capacity.
+                // Reserve only one byte of the flow-control window, because other streams can't use
+                // reserved capacity.
                 stream.reserve_capacity(usize::from(!data.is_empty()));
                 while !data.is_empty() && stream.capacity() == 0 {
                     match poll_fn(|context| stream.poll_capacity(context)).await {

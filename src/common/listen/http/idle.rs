@@ -50,8 +50,8 @@ impl Timer for HeadTimer {
     }
 }
 
-/// The timeout for one request's headers. `hyper` polls it whenever bytes arrive and the headers
-/// are incomplete.
+/// The timeout for one request's headers. `hyper` polls it whenever bytes arrive while the headers
+/// are still incomplete.
 struct Head {
     heard: LastHeard,
     since: tokio::time::Instant,

@@ -17,7 +17,7 @@ use crate::{
 
 /// One connection's keepalive pings.
 pub struct Pings {
-    /// The ping handle, which `h2` hands out only once for each connection.
+    /// The handle for sending pings. `h2` hands it out only once per connection.
     pings: Option<PingPong>,
     heard: LastHeard,
     asked: bool,

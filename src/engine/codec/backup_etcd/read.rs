@@ -79,7 +79,8 @@ impl Keys {
             let (revision, is_deletion) = schema::revision(place).ok_or_else(|| damaged("a revision is malformed"))?;
             let version = KeyValue::decode(value).map_err(|error| damaged(&format!("a key is malformed: {error}")))?;
             keys.revision = keys.revision.max(revision);
-            // A record without a key only marks that the revision was reached.
+            // Apply the change. A record without a key changes nothing: it only marks that the
+            // revision was reached.
             if is_deletion {
                 keys.living.remove(&version.key);
             } else if !version.key.is_empty() {
@@ -160,7 +161,8 @@ impl Keys {
                 Command::ForceRelease { name: name.clone(), token: 1, reason: String::new() }.check(LEVEL_ETCD).is_ok()
             };
             if stored.key[slash + 1..] == *format!("{:x}", stored.lease).as_bytes() && is_name() {
-                // Claims on one name need distinct revisions. A duplicate stays an ordinary key.
+                // Claims on one name need distinct revisions, so a second key with the same
+                // revision stays an ordinary key.
                 claims.entry((name, stored.create_revision)).or_insert(stored);
             }
         }

@@ -134,7 +134,7 @@ impl OtherBuckets {
                     beside.revision = header.revision;
                     beside.auth = vec![
                         (schema::IS_ENFORCED.to_vec(), vec![header.enforced.into()]),
-                        // etcd treats auth revision 0 as unset.
+                        // Add 1, because etcd treats auth revision 0 as unset.
                         (schema::AUTH_REVISION.to_vec(), (header.rules + 1).to_be_bytes().to_vec()),
                     ];
                 }
@@ -167,7 +167,7 @@ fn allows_everything(role: &Role) -> bool {
 /// until an admin sets a new password.
 fn stored_user(user: &User, admins: &BTreeSet<String>) -> schema::User {
     let mut roles = user.roles.clone();
-    // etcd has a single admin role, root.
+    // etcd has a single admin role, `root`, so give it to every user with an admin role.
     if roles.iter().any(|role| admins.contains(role)) {
         roles.push(ROOT.to_owned());
     }

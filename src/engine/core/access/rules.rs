@@ -26,8 +26,8 @@ pub struct Rights {
     pub write: bool,
     /// The right to claim and release locks.
     pub lock: bool,
-    /// Manage members and rules, and force releases. Takes effect only in a rule that covers all
-    /// keys.
+    /// The right to manage members and rules, and to force releases. It takes effect only in a rule
+    /// that covers all keys.
     pub admin: bool,
 }
 

@@ -103,8 +103,8 @@ impl State {
     }
 }
 
-/// Whether members send this command without a caller: on their own behalf, or for the machine
-/// token.
+/// Whether members may send this command without a caller: on their own behalf, or for a holder of
+/// the machine token.
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,

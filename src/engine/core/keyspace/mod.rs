@@ -47,7 +47,8 @@ pub(crate) struct Keyspace {
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
-    /// The oldest revision of the snapshot that this state came from. Only a planted bug reads it.
+    /// The oldest revision of the snapshot that this state was loaded from. Only a planted bug
+    /// reads it.
     #[cfg(madsim)]
     pub restored_oldest: Option<Revision>,
 }
@@ -250,7 +251,8 @@ impl Keyspace {
     pub fn deletions(&self, revision: Revision) -> Change {
         let made = self.history.revisions_from(revision).next().filter(|made| made.revision() == revision);
         let deleted = made.into_iter().flat_map(RevisionVersions::versions).filter(|version| version.is_deleted());
-        // Tombstones have no values, so they are never spilled.
+        // This drops no event: reading can only fail for spilled versions, and tombstones are never
+        // spilled.
         let events = deleted.filter_map(|version| self.event(version, false).ok()).collect();
         Change { revision, events }
     }

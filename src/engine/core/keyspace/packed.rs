@@ -145,7 +145,7 @@ impl PackedVersion {
     }
 
     pub fn session(&self) -> Option<SessionId> {
-        // Check the flag before decoding, because few keys have a session.
+        // Few keys have a session, so check the flag before decoding all fields.
         if self.after_key().0 & flag::SESSION == 0 { None } else { self.fields().session }
     }
 

@@ -297,7 +297,7 @@ impl AnswerBuilder<'_> {
             return ControlFlow::Continue(false);
         }
         let bytes = if range.keys_only { key.len() } else { size() };
-        // A page always accepts its first entry, however large.
+        // A page always accepts its first entry, however large, so that paging makes progress.
         let fits = bytes <= budget.0 || (!*counts && answer.keys.is_empty());
         if answer.keys.len() == *limit || !fits {
             answer.more = true;
@@ -357,7 +357,8 @@ fn children<V: Borrow<[u8]>>(
             found.push(Child::Path(child));
         }
     }
-    // The scan order isn't always the children's order: "a-b" sorts between "a" and "a/b".
+    // Sort the children, because the scan can find them out of order: the key "a-b" comes before
+    // "a/b", but the child "a" comes before "a-b".
     found.sort_by(|one, other| if descending { other.key().cmp(one.key()) } else { one.key().cmp(other.key()) });
     found
 }

@@ -37,7 +37,8 @@ fn written() -> State {
             Some(value) => Op::Put(Put::new(key, value)),
             None => Op::Delete(Delete::new(Span::Key(key))),
         };
-        // Hold a clone during the write, as readers do, so that the write must copy shared nodes.
+        // Hold a clone of the state during the write, as readers do, so that the write must copy
+        // shared map nodes.
         let _reader = state.clone();
         apply(&mut state, Command::Txn(Txn { then: vec![op], ..Txn::default() }));
     }

@@ -122,7 +122,8 @@ impl Plan<'_> {
         if !ranges().any(|range| range.whole) {
             return false;
         }
-        // Tree nodes have the longest keys and values, so their limits bound an entry's size.
+        // Tree nodes have the longest keys and values, so their limits give the largest size of any
+        // key with its value.
         let limits = limits::at(state.level);
         let largest = ROOT_KEY.len() + limits.path_bytes_max + limits.node_data_bytes_max;
         let put = self.ops.iter().filter_map(|op| if let Planned::Put(put) = op { Some(put) } else { None });

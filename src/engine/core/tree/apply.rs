@@ -57,8 +57,8 @@ impl Step<'_> {
             self.put(&mut draft, &KeyWrite { key, value, session: stat.session, claim: false, anew });
         }
         self.commit(draft);
-        // Create a revision even if no key changed. Without one, a client couldn't tell whether a
-        // member has applied its write.
+        // Create a revision even if no key changed, for example for a new ACL. Without one, a
+        // client couldn't tell whether a member has applied its write.
         self.advance_revision(revision);
         // Write the nodes' records last, because a deletion changes the parent's record.
         for Planned { key, node, written_by, restarts_end, acl_before, parent_acl } in nodes {
@@ -100,7 +100,8 @@ impl Step<'_> {
         }
     }
 
-    /// Updates the records after a node's key was deleted. The root only loses its data.
+    /// Updates the node records after a node's key was deleted. Deleting the root's key only clears
+    /// the root's data.
     pub fn node_deleted(&mut self, key: &[u8], revision: Revision) {
         let Some(parent) = before_last_slash(key) else {
             let acl = self.state.nodes.get(key).map(|root| root.record.acl.clone()).unwrap_or_default();

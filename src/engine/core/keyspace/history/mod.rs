@@ -73,7 +73,8 @@ impl RevisionVersions {
         self.versions().first().map_or(0, PastVersion::mod_revision)
     }
 
-    /// Approximate bytes that this revision takes once all its versions have been replaced.
+    /// Estimates the bytes of history that this revision will take once all its versions have been
+    /// replaced.
     fn cost(&self) -> u64 {
         self.versions().iter().map(|version| VERSION_BYTES + version.size() as u64).sum()
     }
@@ -238,7 +239,8 @@ impl History {
 
     /// See [`crate::State::spill`].
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize, compacted: Revision) -> bool {
-        // Ignore a batch that was gathered from another state.
+        // Ignore a batch that doesn't continue from this state's last spill, because it was
+        // gathered from another state.
         if ![batch.after, batch.until].contains(&self.spills.until) {
             return false;
         }
@@ -248,7 +250,7 @@ impl History {
         }
         let spill = self.spills.number(&batch.spill, batch.until);
         for version in batch.versions.by_ref().take(versions_max) {
-            // A batch holds only versions that are in memory.
+            // Every version in a batch is in memory, so this never skips one.
             let Ok(packed) = version.in_memory() else { continue };
             let bytes = packed.as_ref().len() as u64;
             let location = SpillLocation { spill, offset: batch.offset, bytes, size: packed.size() as u64 };

@@ -57,7 +57,7 @@ fn put() -> impl Strategy<Value = Put> {
         |(key, value, session, claim, (keep_value, keep_session, anew), prev, sequential)| {
             let value = if keep_value { Bytes::new() } else { value };
             let session = session.filter(|_| !keep_session);
-            // Keep most puts valid, but let an occasional invalid one through.
+            // Keep most puts valid, but let an occasional invalid one through, to test refusals.
             let may_join = session.is_some() && key.contains(&b'/') && !sequential && !prev;
             let claim = if claim == PutClaim::Join && !may_join { PutClaim::Change } else { claim };
             let claim = if sequential { PutClaim::Refuse } else { claim };

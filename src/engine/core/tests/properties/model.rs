@@ -196,7 +196,8 @@ impl Model {
     }
 }
 
-/// The claims of one transaction share a token, so only name and token together identify a claim.
+/// Claims that one transaction creates share a token, so only name and token together identify a
+/// claim.
 #[test]
 fn a_release_leaves_another_claim_of_the_same_transaction() {
     let session = SessionId(1);
