@@ -338,6 +338,10 @@ def test_the_manuals_examples(database, start, cluster, monkeypatch):
         [sys.executable, EXAMPLES / "fenced/ship.py"],
         [sys.executable, EXAMPLES / "fenced/ship_async.py"],
         ["sh", "-e", EXAMPLES / "fenced/ship.sh"],
+        [
+            Path(os.environ["RINGFENCE_CLI"]).parent / "examples/fenced_postgres",
+            f"host={database.socket} user=postgres dbname=shop",
+        ],
     ]
     if (NODE_APPLICATION / "fenced").exists():
         programs.append(["node", NODE_APPLICATION / "fenced/ship.mjs"])
