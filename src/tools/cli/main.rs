@@ -10,8 +10,8 @@
 //! Commands that hold a claim use `hold`, which acquires it through `waiting`, under the name of an
 //! `owner`. Commands that run a program under the claim also use `run`. It starts the program
 //! through `become_command`, forwards `signals`, lends it the `terminal`, reaps its `orphans`, and
-//! stops all its processes when the claim is lost. The program finds the claim in its environment
-//! (`surroundings`).
+//! stops its `group` and other `descendants` when the claim is lost. The program finds the claim in
+//! its environment (`surroundings`).
 //!
 //! `tokens` stores the token from `login` for later commands.
 //!
@@ -27,11 +27,13 @@ mod claim_request;
 mod cluster;
 mod cluster_status;
 mod context;
+mod descendants;
 mod elect;
 mod exit;
 mod failure;
 mod fence;
 mod gateway;
+mod group;
 mod hold;
 mod import;
 mod kv;
@@ -51,6 +53,7 @@ mod session;
 mod shapes;
 mod shards;
 mod signals;
+mod stderr;
 mod stream;
 mod surroundings;
 mod terminal;
@@ -75,6 +78,12 @@ use crate::failure::Failure;
 use crate::output::{Object, Output};
 
 fn main() -> ExitCode {
+    let code = parse_and_run();
+    stderr::flush();
+    code
+}
+
+fn parse_and_run() -> ExitCode {
     if let Some(failure) = become_command::asked(std::env::args_os().skip(1)) {
         Output::new(false).failure(&failure);
         return ExitCode::from(failure.code);

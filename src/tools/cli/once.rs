@@ -31,7 +31,7 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     // command may exit before this program has handled its own signal.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
-        Ok(Ended::Exited(exit::DONE)) if signals.asked_to_end() => Err(cut_short(&args)),
+        Ok(Ended::Exited(exit::DONE)) if signals.interrupted() => Err(cut_short(&args)),
         Ok(Ended::Exited(exit::DONE)) => return finish(context, &mut signals, &args, held, run).await,
         Ok(Ended::Exited(code)) => Ok(code),
         Ok(Ended::Lost(end)) => {

@@ -11,6 +11,7 @@ use serde_json::{Map, Value};
 use tabwriter::TabWriter;
 
 use crate::failure::Failure;
+use crate::stderr;
 
 /// Prints results, as text or as JSON.
 #[derive(Debug, Clone, Copy)]
@@ -81,8 +82,7 @@ impl Output {
         } else {
             format!("ringfence: {}\n  next: {}", failure.message, failure.next)
         };
-        // If standard error fails, there is nowhere left to report it.
-        let _ = writeln!(std::io::stderr().lock(), "{text}");
+        note(&text);
     }
 
     /// Prints a progress message on standard error, unless `--json` is set or standard error isn't
@@ -105,9 +105,8 @@ impl Output {
     /// it.
     pub fn progress_line(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
-            let mut err = std::io::stderr().lock();
             // Return to the start of the line, and clear it.
-            let _ = write!(err, "\r\x1b[K{message}").and_then(|()| err.flush());
+            stderr::write(format!("\r\x1b[K{message}"));
         }
     }
 }
@@ -137,7 +136,7 @@ pub struct Table<'a, T> {
 }
 
 fn note(message: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{message}");
+    stderr::write(format!("{message}\n"));
 }
 
 /// Formats rows as aligned columns, two spaces apart, under a header unless that is empty. Cells

@@ -1,4 +1,4 @@
-//! Starts, supervises and stops the process group of `lock run`, `elect run` and `shards run`.
+//! Starts and supervises the command of `lock run`, `elect run` and `shards run`.
 
 use std::ffi::OsStr;
 use std::future::pending;
@@ -8,8 +8,7 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures::FutureExt;
-use nix::errno::Errno;
-use nix::sys::signal::{Signal, killpg};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
@@ -17,14 +16,14 @@ use tokio::sync::broadcast;
 
 use crate::args::RunArgs;
 use crate::become_command;
+use crate::descendants;
 use crate::exit;
 use crate::failure::Failure;
+use crate::group::Group;
 use crate::orphans;
-use crate::signals::{self, Signals, exit_code};
+use crate::signals::{Signals, exit_code};
 use crate::terminal::{Stop, Terminal};
 
-/// Interval for polling whether a process group is empty. The system sends no notification.
-const GROUP_POLL: Duration = Duration::from_millis(20);
 /// Interval for polling whether a shell has given this program the terminal. The system sends no
 /// notification.
 const TERMINAL_POLL: Duration = Duration::from_millis(200);
@@ -40,8 +39,8 @@ pub enum Ended<L> {
     Lost(L),
 }
 
-/// Runs a command in its own process group until it exits or `lost` resolves. Then stops the rest
-/// of the group with TERM, and with KILL after the grace period. Forwards signals to the group.
+/// Runs a command in its own process group until it exits or `lost` resolves. Then stops its other
+/// processes with TERM, and with KILL after the grace period. Forwards signals to the group.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -52,7 +51,7 @@ pub async fn run<L>(
 }
 
 /// Like [`run`], but `deadline` cuts the grace period short. Also returns whether the command
-/// exited while other processes of its group were still running.
+/// exited while some of its processes were still running.
 pub async fn run_with_deadline<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -69,11 +68,11 @@ pub async fn run_with_deadline<L>(
     if let Some(loss) = (&mut lost).now_or_never() {
         return Ok((Ended::Lost(loss), false));
     }
-    let (mut child, group) = spawn(args, environment, Stdio::inherit())?;
+    let (mut child, mut group) = spawn(args, environment, Stdio::inherit())?;
     if let Some(terminal) = &mut terminal {
-        terminal.offer(group.0);
+        terminal.offer(group.id);
     }
-    let (mut asked_to_end, mut resumed) = (false, false);
+    let mut resumed = false;
     let loss = loop {
         let poll_delay = if resumed { RESUME_DELAY } else { TERMINAL_POLL };
         tokio::select! {
@@ -81,20 +80,19 @@ pub async fn run_with_deadline<L>(
             _ = child.wait() => break None,
             loss = &mut lost => break Some(loss),
             signal = signals.next() => {
-                group.send_even_if_stopped(signal);
-                asked_to_end |= signals::asks_to_end(signal);
+                group.forward(signal);
                 resumed = false;
             }
-            _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.0)) {
+            _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.id)) {
                 // After a termination signal, the command tried to read the terminal instead of
                 // exiting. It may never get the terminal, so stop waiting for it.
-                Stop::WaitsForTerminal if asked_to_end => break None,
+                Stop::WaitsForTerminal if group.was_asked_to_end() => break None,
                 Stop::Resumed => resumed = true,
                 _ => {}
             },
             () = tokio::time::sleep(poll_delay), if terminal.as_ref().is_some_and(Terminal::is_awaited) => {
                 if let Some(terminal) = &mut terminal {
-                    terminal.offer(group.0);
+                    terminal.offer(group.id);
                 }
                 if std::mem::take(&mut resumed) {
                     group.send(Signal::SIGCONT);
@@ -102,8 +100,7 @@ pub async fn run_with_deadline<L>(
             }
         }
     };
-    let left_processes = matches!(child.try_wait(), Ok(Some(_))) && !group.is_empty();
-    group.end(&mut child, args.grace, deadline).await;
+    let left_processes = group.end(&mut child, args.grace, deadline).await;
     if let Some(terminal) = &mut terminal {
         terminal.take_back();
     }
@@ -126,13 +123,13 @@ pub async fn run_in_background<L>(
     if let Some(loss) = (&mut lost).now_or_never() {
         return Ok(Ended::Lost(loss));
     }
-    let (mut child, group) = spawn(args, environment, Stdio::null())?;
+    let (mut child, mut group) = spawn(args, environment, Stdio::null())?;
     let loss = loop {
         tokio::select! {
             biased;
             loss = &mut lost => break Some(loss),
             _ = child.wait() => break None,
-            Ok(signal) = signals.recv() => group.send_even_if_stopped(signal),
+            Ok(signal) = signals.recv() => group.forward(signal),
         }
     };
     group.end(&mut child, args.grace, pending()).await;
@@ -147,29 +144,33 @@ fn spawn(args: &RunArgs, environment: &[(&str, String)], input: Stdio) -> Result
         Failure::new(exit::NOT_EXECUTABLE, "COMMAND_NOT_EXECUTABLE", format!("the command can't be started: {error}"))
             .next("check the limits of this user's processes (`ulimit -u`) and that `ringfence` itself can be executed")
     };
+    let mark = descendants::new_mark();
     let child = Command::new(this_program().map_err(failed)?)
         .arg0(OsStr::new("ringfence"))
         .arg(become_command::VERB)
         .arg(std::process::id().to_string())
         .args(&args.command)
         .envs(environment.iter().map(|(name, value)| (name, value)))
+        .env(descendants::MARK, &mark)
         .stdin(input)
         .process_group(0)
         .spawn()
         .map_err(failed)?;
     let pid = child.id().and_then(|pid| i32::try_from(pid).ok()).map(Pid::from_raw);
     match pid {
-        Some(pid) => {
-            orphans::leave_to_its_parent(pid);
-            Ok((child, Group(pid)))
-        }
+        Some(pid) => Ok((child, Group::new(pid, mark))),
         None => Err(Failure::new(exit::INTERNAL, "INTERNAL", "a started command has no process id")),
     }
 }
 
 /// Returns the path of this program. On Linux, it works even after the file was replaced on disk.
 fn this_program() -> std::io::Result<std::path::PathBuf> {
-    if cfg!(target_os = "linux") { Ok("/proc/self/exe".into()) } else { std::env::current_exe() }
+    let link = std::path::Path::new("/proc/self/exe");
+    if link.exists() {
+        return Ok(link.into());
+    }
+    // A chroot may lack `/proc`, which `current_exe` needs on Linux.
+    std::env::current_exe().or_else(|error| std::env::args_os().next().map(Into::into).ok_or(error))
 }
 
 /// Returns a command's exit code. A command that still hasn't exited is reported as killed.
@@ -182,60 +183,4 @@ fn code(status: std::io::Result<Option<ExitStatus>>) -> Result<u8, Failure> {
         (None, Some(signal)) => exit_code(signal),
         (None, None) => exit::INTERNAL,
     })
-}
-
-/// A process group, identified by its leader's process id.
-struct Group(Pid);
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        orphans::forget(self.0);
-    }
-}
-
-impl Group {
-    fn send(&self, signal: Signal) {
-        // Ignore errors: the group may already be gone.
-        let _ = killpg(self.0, signal);
-    }
-
-    /// Sends a signal and then CONT, since a stopped process reacts only to KILL until it is
-    /// resumed.
-    fn send_even_if_stopped(&self, signal: Signal) {
-        self.send(signal);
-        self.send(Signal::SIGCONT);
-    }
-
-    fn is_empty(&self) -> bool {
-        // Reap first, because zombies count as members of the group.
-        orphans::collect();
-        killpg(self.0, None) == Err(Errno::ESRCH)
-    }
-
-    /// Sends TERM to the rest of the group, and KILL after the grace period or at the deadline.
-    async fn end(&self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) {
-        if self.is_empty() {
-            return;
-        }
-        self.send_even_if_stopped(Signal::SIGTERM);
-        let has_ended = tokio::select! {
-            biased;
-            ended = tokio::time::timeout(grace, self.emptied(child)) => ended.is_ok(),
-            () = deadline => false,
-        };
-        if !has_ended {
-            self.send(Signal::SIGKILL);
-            // Limit the wait: an unkillable process, such as one on a dead disk, must not keep the
-            // lock.
-            let _ = tokio::time::timeout(Duration::from_secs(1), self.emptied(child)).await;
-        }
-    }
-
-    async fn emptied(&self, child: &mut Child) {
-        // Ignore errors, which mean that the child was already reaped.
-        let _ = child.wait().await;
-        while !self.is_empty() {
-            tokio::time::sleep(GROUP_POLL).await;
-        }
-    }
 }

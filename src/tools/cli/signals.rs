@@ -11,8 +11,16 @@ use tokio::time::{Instant, timeout_at};
 use crate::exit;
 use crate::failure::Failure;
 
-const CAUGHT: [Signal; 6] =
-    [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2];
+const CAUGHT: [Signal; 8] = [
+    Signal::SIGINT,
+    Signal::SIGTERM,
+    Signal::SIGHUP,
+    Signal::SIGQUIT,
+    Signal::SIGALRM,
+    Signal::SIGXCPU,
+    Signal::SIGUSR1,
+    Signal::SIGUSR2,
+];
 
 /// Unblocks all signals. The parent may have left some blocked, and those signals could then never
 /// stop this program.
@@ -29,6 +37,7 @@ pub fn asks_to_end(signal: Signal) -> bool {
 pub struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     asked_to_end: bool,
+    hung_up: bool,
     end_delay: Option<Duration>,
     /// The termination signal that is being delayed, and when to deliver it.
     delayed: Option<(Signal, Instant)>,
@@ -49,7 +58,7 @@ impl Signals {
                 unix::signal(SignalKind::from_raw(signal as i32)).map_err(|error| Failure::io("signals", &error))?;
             streams.push((signal, stream));
         }
-        Ok(Self { streams, asked_to_end: false, end_delay: None, delayed: None })
+        Ok(Self { streams, asked_to_end: false, hung_up: false, end_delay: None, delayed: None })
     }
 
     /// Delays the first termination signal by this long. Later signals are delivered at once.
@@ -87,12 +96,19 @@ impl Signals {
         // SIGHUP doesn't count as a request to terminate, because many programs reload their
         // settings on it.
         self.asked_to_end |= asks_to_end(signal) && signal != Signal::SIGHUP;
+        self.hung_up |= signal == Signal::SIGHUP;
         signal
     }
 
     /// Whether a signal has asked this program to end.
     pub fn asked_to_end(&self) -> bool {
         self.asked_to_end
+    }
+
+    /// Whether a signal may have cut a command's work short. Unlike [`Signals::asked_to_end`], this
+    /// counts SIGHUP.
+    pub fn interrupted(&self) -> bool {
+        self.asked_to_end || self.hung_up
     }
 
     /// Returns the next signal that asks this program to end. Cancel safe.

@@ -8,3 +8,4 @@ mod inputs;
 mod local_cluster;
 mod once;
 mod output;
+mod stopping;

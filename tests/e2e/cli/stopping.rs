@@ -1,0 +1,106 @@
+//! No process of a command outlives its lock.
+
+use std::{fs, process::Stdio};
+
+use ringfence_harness::{
+    TestCluster,
+    cli::{Cli, Printed},
+    wait::within,
+};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Child,
+    signal::unix::{SignalKind, signal},
+};
+
+/// Prints its process id, and then waits.
+const WORK: &str = "sh -c 'echo $$; exec sleep 600'";
+
+/// Runs a shell script under a command such as `lock run x`. Nobody reads its standard error.
+fn start(cli: &Cli, command: &str, script: &str) -> (Child, Printed) {
+    let words: Vec<_> = command.split(' ').chain(["--ttl", "1h", "--", "sh", "-c", script]).collect();
+    let mut child = cli.command(&words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    (child, lines)
+}
+
+async fn next_line(lines: &mut Printed) -> String {
+    within("a line", lines.next_line()).await.unwrap().unwrap()
+}
+
+fn is_running(pid: &str) -> bool {
+    fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+fn send(pid: u32, signal: Signal) {
+    kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
+}
+
+#[tokio::test]
+async fn a_signal_ends_work_that_has_left_the_commands_process_group() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    let scripts = [
+        format!("timeout 1h {WORK}; true"),
+        format!("env -i timeout 1h {WORK}; true"),
+        format!("(setsid {WORK} &); sleep 600"),
+    ];
+    for command in ["lock run x", "once y", "elect run z --value v", "shards run s --shares 1"] {
+        for (script, signal) in scripts.iter().zip([Signal::TERM, Signal::ALARM, Signal::TERM]) {
+            let (mut holder, mut lines) = start(&cli, command, script);
+            let work = next_line(&mut lines).await;
+            send(holder.id().unwrap(), signal);
+            within("the holder's end", holder.wait()).await.unwrap();
+            assert!(!is_running(&work), "{command} -- {script}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_command_that_exits_by_itself_leaves_only_its_daemons_running() {
+    let cluster = TestCluster::start(1).await;
+    let (cli, place) = (Cli::of(&cluster), tempfile::tempdir().unwrap());
+    let end = place.path().join("end");
+    for (wrapper, stays) in [("timeout 1h", false), ("setsid", true)] {
+        let script = format!("{wrapper} {WORK} & until rm {} 2>/dev/null; do sleep 0.02; done", end.display());
+        let (mut holder, mut lines) = start(&cli, "lock run x", &script);
+        let work = next_line(&mut lines).await;
+        fs::write(&end, "").unwrap();
+        assert!(within("the holder's end", holder.wait()).await.unwrap().success());
+        assert_eq!(is_running(&work), stays, "{wrapper}");
+        if stays {
+            send(work.parse().unwrap(), Signal::KILL);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lost_share_is_stopped_while_standard_error_is_full() {
+    let cluster = TestCluster::start(1).await;
+    let script = "dd if=/dev/zero of=/dev/fd/3 bs=1 oflag=nonblock 3>&2 2>/dev/null
+        echo $$ $RINGFENCE_LOCK $RINGFENCE_TOKEN; exec sleep 600";
+    let (_holder, mut lines) = start(&Cli::of(&cluster), "shards run s --shares 1", script);
+    let first = next_line(&mut lines).await;
+    let [work, lock, token] = first.split(' ').collect::<Vec<_>>()[..] else { panic!("{first}") };
+
+    cluster.client().await.locks().force_release(lock, token.parse().unwrap()).await.unwrap();
+    // The process regains the share, and starts the command again.
+    next_line(&mut lines).await;
+    assert!(!is_running(work));
+}
+
+#[tokio::test]
+async fn a_job_that_exits_with_0_after_a_signal_runs_again() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    // With a handler here, children don't inherit an ignored HUP, as they would under `nohup`.
+    let _handler = signal(SignalKind::hangup()).unwrap();
+    for signal in [Signal::HUP, Signal::TERM] {
+        let (mut holder, mut lines) = start(&cli, "once job", "trap 'exit 0' HUP TERM; echo up; sleep 600 & wait");
+        next_line(&mut lines).await;
+        send(holder.id().unwrap(), signal);
+        assert_eq!(within("the holder's end", holder.wait()).await.unwrap().code(), Some(143));
+    }
+    assert_eq!(cli.text(&["once", "job", "--", "echo", "again"]).await, "again\n");
+}
