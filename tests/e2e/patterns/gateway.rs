@@ -170,7 +170,15 @@ async fn headers_are_rewritten_dead_instances_skipped_and_routes_kept_in_an_outa
     route(&cli, "others --path / --to shop/nobody").await;
     let (edge, inner) = tokio::join!(Gateway::start(&cli, &[]), Gateway::start(&cli, &["--behind-proxy"]));
     assert_eq!(ask(&edge.address, "GET", "/").await.unwrap().code, 503);
-    let sent = ["Connection: x-hop", "X-Hop: forged", "X-Forwarded-For: forged", "Ringfence_Subject: forged", "A: b"];
+    let sent = [
+        "Connection: x-hop",
+        "X-Hop: forged",
+        "X-Forwarded-For: forged",
+        "Ringfence_Subject: forged",
+        "Ringfence.Subject: forged",
+        "X.Original.URL: forged",
+        "A: b",
+    ];
     let answer = edge.ask("POST /", &sent).await;
     for header in
         ["x-forwarded-for: 127.0.0.1", "x-forwarded-host: Shop.example:80", "a: b", &format!("host: {address}")]

@@ -14,11 +14,15 @@ pub(super) const HOP_BY_HOP: [&str; 8] = [
 ];
 pub(super) const SUBJECT: &str = "ringfence-subject";
 
-/// Whether a service may treat the header `name` as `known`. CGI and similar interfaces don't
-/// distinguish `_` from `-`.
+/// Returns the byte as which a service may read a byte of a header's name. CGI and similar
+/// interfaces don't distinguish `_` from `-`. PHP adds `.`, and some servers all punctuation.
+pub(super) fn canonical(byte: u8) -> u8 {
+    if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' }
+}
+
+/// Whether a service may treat the header `name` as `known`. See [`canonical`].
 pub(super) fn is_read_as(name: &HeaderName, known: &str) -> bool {
-    let plain = |byte: u8| if byte == b'_' { b'-' } else { byte.to_ascii_lowercase() };
-    name.as_str().len() == known.len() && name.as_str().bytes().map(plain).eq(known.bytes().map(plain))
+    name.as_str().len() == known.len() && name.as_str().bytes().map(canonical).eq(known.bytes().map(canonical))
 }
 
 /// Whether routes are forbidden to set or remove this header, because it is hop-by-hop, frames the

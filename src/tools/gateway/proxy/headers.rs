@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, StatusCode, header, uri:
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 use super::{
-    header_names::{HOP_BY_HOP, SUBJECT, is_read_as},
+    header_names::{HOP_BY_HOP, SUBJECT, canonical, is_read_as},
     refusal::Refusal,
     routing::RouteRecord,
 };
@@ -103,7 +103,7 @@ pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, route: &RouteR
     }
     remove_hop_by_hop(&mut headers, request.method() == http::Method::GET && is_websocket(request.headers()));
     for name in request.headers().keys() {
-        let read_as = name.as_str().replace('_', "-");
+        let read_as: String = name.as_str().bytes().map(canonical).map(char::from).collect();
         let is_forwarding = read_as.starts_with("x-forwarded-") || read_as == "forwarded" || read_as == "x-real-ip";
         let is_trusted = caller.is_proxy && *name == *read_as;
         if NEVER_FORWARDED.contains(&&*read_as) || (is_forwarding && !is_trusted) {

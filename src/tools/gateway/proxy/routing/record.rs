@@ -154,15 +154,21 @@ impl RouteRecord {
             || path.contains(['?', '#', '*', '{', ';', '\\', '[', '|', '^'])
             || path.contains("//")
             || path.contains("/:")
-            || path.ends_with('$')
+            || path.contains(",/")
+            || path.ends_with(['$', ','])
             || paths::names(path).is_none()
             || path.parse::<PathAndQuery>().is_err()
         {
-            let why = format!("the path {path:?} must be a plain prefix such as /api, without patterns or a query");
+            let why = format!("the path {path:?} must be one plain prefix such as /api, without patterns or a query");
             return Err(("path", why));
         }
-        if let Some(host) = self.host.as_ref().filter(|host| check_address(&format!("http://{host}:1")).is_err()) {
-            let why = format!("the host {host:?} must be a name such as shop.example, without scheme or port");
+        // In nginx, a leading dot is a wildcard.
+        let is_name = |host: &str| {
+            !host.starts_with('.') && !host.contains("..") && check_address(&format!("http://{host}:1")).is_ok()
+        };
+        if let Some(host) = self.host.as_ref().filter(|host| !is_name(host)) {
+            let why =
+                format!("the host {host:?} must be a name such as shop.example, without scheme, port or wildcard");
             return Err(("host", why));
         }
         let is_known = |method: &str| METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(method));

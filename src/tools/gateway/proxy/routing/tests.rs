@@ -80,6 +80,7 @@ fn an_invalid_record_closes_what_it_may_cover_and_no_more() {
         (r#"{"path":"/admin","to":"a","host":["x","Shop.example"]}"#, "/admin", "/other"),
         (r#"{"path":"/admin","to":"a","host":"https://shop.example:443/"}"#, "/admin", "/other"),
         (r#"{"path":"/admin","to":"a","host":"*.example"}"#, "/admin", "/other"),
+        (r#"{"path":"/admin","to":"a","host":".example"}"#, "/admin", "/other"),
         (r#"{"path":"/admin/*","to":"a"}"#, "/admin/x", "/admin/public"),
         (r#"{"path":"/admin/*/secret","to":"a"}"#, "/admin/public/secret", "/other"),
         (r#"{"path":"/users/:id","to":"a"}"#, "/users/7", "/other"),
@@ -100,7 +101,9 @@ fn an_invalid_record_closes_what_it_may_cover_and_no_more() {
         assert_eq!(index.find("shop.example", closed, "GET"), Err(Miss::Closed(1)), "{record}");
         assert!(index.find("shop.example", open, "GET").is_ok(), "{record}");
     }
-    for record in ["", "null", r#"{"pth":"/a"}"#, r#"{"path":"/a|/b"}"#, r#"{"path":"/a/../b"}"#, r#"{"path":"*.php"}"#]
+    let list = r#"{"path":"/a,/b","to":"a"}"#;
+    for record in
+        ["", "null", list, r#"{"pth":"/a"}"#, r#"{"path":"/a|/b"}"#, r#"{"path":"/a/../b"}"#, r#"{"path":"*.php"}"#]
     {
         let index = index_of([r#"{"path":"/b","host":"a","to":"a"}"#, record]);
         assert_eq!(index.find("a", "/b", "GET"), Err(Miss::Closed(1)), "{record}");
