@@ -93,6 +93,7 @@ impl Account {
             waits_for: status.waits_for.unwrap_or_default(),
             alarms: status.alarms.into_iter().map(alarms::message).collect(),
             removed: status.removed,
+            cut_off: self.node.leadership().cut_off,
             unreached: status.unreached,
             member_ids,
             redis_address: self.redis_addresses[0].clone(),

@@ -141,6 +141,22 @@ async fn a_leader_that_its_followers_cannot_call_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_follower_of_a_leader_without_a_majority_is_not_ready() {
+    let cluster = TestCluster::of(TestCluster::steady(5).http()).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    readyz_says(&cluster, follower, "ok\n").await;
+    let majority: Vec<_> = cluster.ids().into_iter().filter(|id| ![leader, follower].contains(id)).collect();
+    for &id in &majority {
+        cluster.node(id).kill().await.unwrap();
+    }
+    readyz_says(&cluster, follower, "no leader").await;
+    assert_eq!(refusal(cluster.raw(follower).put("k", "lost").await).1, "NO_LEADER");
+
+    cluster.revive(majority[0]).await;
+    readyz_says(&cluster, follower, "ok\n").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_that_needs_a_leader_outlasts_an_election() {
     let cluster = TestCluster::of(TestCluster::steady(3).http()).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);

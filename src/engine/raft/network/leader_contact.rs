@@ -20,6 +20,8 @@ pub enum Isolation {
     Unheard,
     /// This leader's messages arrive, but calls to it fail.
     Unreachable(u64),
+    /// This leader's messages arrive, but it has lost its majority.
+    InMinorityWith(u64),
     /// The cluster has removed this member.
     Removed,
 }
@@ -91,7 +93,11 @@ impl LeaderContact {
     pub fn usable(&self, followed: Option<u64>) -> (Option<u64>, Option<Isolation>) {
         let state = self.inner.state.lock();
         match (followed.filter(|leader| state.recent.contains_key(leader)), state.isolation) {
-            (Some(leader), Some(Isolation::Unreachable(failing))) if failing == leader => (None, state.isolation),
+            (Some(leader), Some(Isolation::Unreachable(failing) | Isolation::InMinorityWith(failing)))
+                if failing == leader =>
+            {
+                (None, state.isolation)
+            }
             (Some(leader), _) => (Some(leader), None),
             (None, isolation) => (None, isolation),
         }

@@ -11,6 +11,7 @@
 //! | One that has a leader doesn't list this member | removed |
 //!
 //! A member that hears its leader but can't call it is cut off too: it can forward nothing.
+//! So is the follower of a leader that has lost its majority, as two of five members can be.
 //! [`crate::quorum`] does the same job on a leader.
 
 use std::{
@@ -97,11 +98,16 @@ impl LeaderWatch {
     /// Keeps checking whether this member is cut off. Never returns.
     async fn check_forever(&self) {
         let mut grace_until = Instant::now() + START_GRACE;
+        let mut asked = Instant::now();
         loop {
             match self.leader() {
                 Some(leader) => {
                     grace_until = Instant::now();
                     self.check_calls_to(leader).await;
+                    if asked.elapsed() >= ROUND_MIN {
+                        asked = Instant::now();
+                        self.check_majority_of(leader).await;
+                    }
                 }
                 None => self.await_leader(grace_until).await,
             }
@@ -130,6 +136,32 @@ impl LeaderWatch {
         }
         if self.leader().is_some() {
             self.report(None);
+        }
+    }
+
+    /// Returns once this leader has a majority, or it isn't this member's leader any more.
+    async fn check_majority_of(&self, leader: u64) {
+        let Configuration { own, voters, .. } = self.configuration();
+        if own == leader || has_majorities(&[own, leader].into(), &voters) {
+            return;
+        }
+        let Some(address) = self.address(leader) else { return };
+        let forwarder = Forwarder { pool: &self.pool, to: leader, address: &address, deadline: ROUND_MIN };
+        let while_cut_off = async {
+            while forwarder.status().await.is_ok_and(|status| status.cut_off) {
+                self.report(Some(Isolation::InMinorityWith(leader)));
+                Runtime::sleep(CHECK_EVERY).await;
+            }
+        };
+        let while_followed = async {
+            while self.leader() == Some(leader) {
+                Runtime::sleep(CHECK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = while_followed => {}
+            () = while_cut_off => {}
         }
     }
 
@@ -182,12 +214,14 @@ impl LeaderWatch {
         }
     }
 
+    fn address(&self, id: u64) -> Option<String> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        Some(metrics.membership_config.get_node(&id)?.peer.clone())
+    }
+
     async fn ask(&self, id: u64, deadline: Duration) -> Option<MemberStatus> {
-        let address = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.get_node(&id)?.peer.clone()
-        };
+        let address = self.address(id)?;
         let status = Forwarder { pool: &self.pool, to: id, address: &address, deadline }.status().await.ok();
         self.peers.note(id, status.is_some(), Instant::now());
         status
@@ -206,6 +240,11 @@ impl LeaderWatch {
                 leader,
                 "this member hears its leader but can't connect to the leader's peer port: it refuses writes and \
                  fresh reads until it can"
+            ),
+            Some(Isolation::InMinorityWith(leader)) => tracing::warn!(
+                leader,
+                "this member's leader has lost its majority: the member refuses writes and fresh reads until it \
+                 has a leader with a majority"
             ),
             Some(Isolation::Removed) => tracing::warn!("{}", ringfence_consensus::REMOVED),
         }
