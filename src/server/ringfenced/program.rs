@@ -203,7 +203,7 @@ async fn wait_for_space(settings: &Settings) {
             _ => break,
         }
     }
-    tracing::info!("there is room on the disk again");
+    tracing::info!("the disk has free space again");
 }
 
 /// Prints that the server is ready, and where its data are. Never returns.
