@@ -42,12 +42,6 @@ impl Imports {
         Self(imports.collect())
     }
 
-    /// Leaves out all other files, and the imports that lead through them.
-    pub fn among(mut self, is_kept: impl Fn(&str) -> bool) -> Self {
-        self.0.retain(|file, _| is_kept(file));
-        self
-    }
-
     /// Every import that is part of a circle.
     pub fn circles(&self) -> Vec<(String, String)> {
         let imports = self.0.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));

@@ -10,7 +10,6 @@ mod imports;
 mod measure;
 mod tree;
 
-use imports::Imports;
 use tree::{Source, root, sources};
 
 /// A file has one job. Blank lines and comments don't count.
@@ -141,19 +140,7 @@ fn the_clients_layers_look_down() {
 
 #[test]
 fn files_import_in_no_circle() {
-    let all = sources();
-    let found = cycles::violations(&all, cycles::KNOWN);
-    none_of(found, "No new import cycles: move the shared part into a file below both. See tests/lint/cycles.rs.");
-}
-
-/// The core has a known cycle through its private files, which must not spread to its interface.
-#[test]
-fn the_cores_public_modules_import_in_no_circle() {
-    let all = sources();
-    let core = &all.iter().find(|source| source.path == "src/engine/core/lib.rs").expect("the core has a root").text;
-    let is_public = |file: &str| core.contains(&format!("pub mod {};", file.trim_end_matches(".rs")));
-    let found = Imports::of(&all, "src/engine/core/").among(is_public).circles();
-    none_of(found.iter().map(|(from, to)| format!("{from} -> {to}")), "These imports of the core form circles.");
+    none_of(cycles::violations(&sources()), "No import cycles: move the shared part into a file below both.");
 }
 
 #[test]
