@@ -1,4 +1,4 @@
-//! Draws from a seeded generator.
+//! Helpers that draw random numbers and durations from a seeded generator.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Candidates that campaign, lead, proclaim, resign and lose, and observers of their elections.
+//! Workers for elections. Candidates campaign, lead, proclaim values, resign and lose their
+//! leadership. Observers follow these elections.
 
 use std::time::Duration;
 
@@ -27,11 +28,11 @@ pub(super) async fn candidate(mut worker: Worker) {
     }
 }
 
-/// Campaigns in an election for a while, and leads each time that it wins.
+/// Campaigns in an election for a while, and leads whenever the worker wins.
 async fn stand(worker: &mut Worker, election: &str) {
     let until = tokio::time::Instant::now() + worker.time(500.0, 20_000.0);
-    // The earliest time at which the claim for the next leadership may have been made. A latch
-    // campaigns again by itself.
+    // The earliest time at which the claim for the next leadership may have been made. The exact
+    // time is unknown, because a latch campaigns again by itself.
     let mut since = worker.recorder().now();
     let value = worker.value();
     let ttl = worker.ttl();

@@ -1,4 +1,5 @@
-//! Classifies the client's errors for the history: certainly without effect, or unknown.
+//! Classifies each client error for the history: either the call certainly had no effect, or its
+//! outcome is unknown.
 
 use ringfence_client::Error;
 
@@ -21,7 +22,7 @@ pub fn write(error: &Error) -> Ended {
 }
 
 /// Classifies the error of an idempotent call that the client retries. A refusal describes only the
-/// last attempt, so it counts only if all attempts were answered.
+/// last attempt, so the call counts as refused only if all attempts were answered.
 #[must_use]
 pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     match error {
@@ -31,8 +32,8 @@ pub fn repeated(error: &Error, all_answered: bool) -> Ended {
     }
 }
 
-/// Classifies the error of a call that the client keeps retrying in the background after it has
-/// returned. Only a refusal by the cluster ends those retries, so any other error leaves the
+/// Classifies the error of a call that the client keeps retrying in the background after the call
+/// has returned. Only a refusal by the cluster ends those retries, so any other error leaves the
 /// outcome unknown.
 #[must_use]
 pub fn pursued(error: &Error, all_answered: bool) -> Ended {

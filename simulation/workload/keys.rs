@@ -1,5 +1,5 @@
-//! Writes keys by puts, swaps, deletions and transactions, with and without a session, and compacts
-//! their history.
+//! Workers that write keys with puts, swaps, deletions and transactions, inside or outside a
+//! session, and a worker that compacts the keys' history.
 
 use ringfence_client::{Compare, Error, Kv, Op, PutOptions, PutResult, Session, Txn};
 
@@ -56,7 +56,7 @@ pub(super) async fn writer(mut worker: Worker, numbered: bool) {
 }
 
 /// Makes one write. `known` is a key with its last known value, which a swap can expect. Returns
-/// the same for the next write.
+/// the `known` to pass to the next write.
 async fn write(
     worker: &mut Worker,
     kv: &Kv,
@@ -166,8 +166,8 @@ pub(super) fn conditional(done: &ringfence_client::TxnResult) -> Answer {
     }
 }
 
-/// A worker that compacts the history, somewhat behind the newest revision that its client has
-/// seen.
+/// A worker that compacts the history, up to a revision somewhat older than the newest revision
+/// that its client has seen.
 pub(super) async fn compactor(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(300.0, 10_000.0);

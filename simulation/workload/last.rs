@@ -12,15 +12,16 @@ use crate::{history::Seen, testbed::Testbed};
 const DEADLINE: Duration = Duration::from_secs(5);
 /// The pause between two polls.
 const POLL: Duration = Duration::from_millis(250);
-/// Maximum wait for abandoned sessions to expire: the longest TTL, plus the time that a change of
-/// leaders adds.
+/// Maximum wait for abandoned sessions to expire: the longest TTL, plus the time by which a change
+/// of leader delays expiry.
 const EXPIRY_WAIT_MAX: Duration = Duration::from_secs(40);
 const DRAIN_MAX: Duration = Duration::from_secs(30);
 /// The number of keys in one page of the final read.
 const PAGE: u32 = 200;
 
 /// Waits until all sessions have ended, records the whole keyspace, lets the remaining watchers
-/// catch up, and ends them. Call it last, after [`Workers::finish`] and the liveness check.
+/// catch up, and stops the watchers. Call it last, after [`Workers::finish`] and the liveness
+/// check.
 ///
 /// # Errors
 /// The keyspace can't be read.
@@ -59,8 +60,8 @@ async fn await_session_ends(client: &Client) {
             }
         }
     };
-    // A timeout isn't an error here. The checkers report sessions that should have expired, if
-    // those still hold claims.
+    // A timeout isn't an error here. The checkers report sessions that should have expired, if such
+    // sessions still hold claims.
     drop(tokio::time::timeout(EXPIRY_WAIT_MAX, waiting).await);
 }
 

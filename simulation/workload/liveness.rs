@@ -13,13 +13,14 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(200);
 const TTL: Duration = Duration::from_secs(5);
 
-/// Tries each kind of operation at each running server, until it succeeds or `bound` has passed.
+/// Tries each kind of operation at each running server, until the operation succeeds or `bound` has
+/// passed.
 pub async fn liveness(testbed: &Testbed, bound: Duration) {
     let up: Vec<u64> = testbed.servers().into_iter().filter(|id| testbed.is_up(*id)).collect();
     liveness_at(testbed, &up, bound).await;
 }
 
-/// Like [`liveness`], but only at these servers. Others may still be cut off.
+/// Like [`liveness`], but only at these servers. Other servers may still be cut off.
 pub async fn liveness_at(testbed: &Testbed, core: &[u64], bound: Duration) {
     let machines = testbed.clients();
     let mut under_way = Vec::new();
@@ -34,7 +35,7 @@ pub async fn liveness_at(testbed: &Testbed, core: &[u64], bound: Duration) {
         }));
     }
     for trial in under_way {
-        // The task fails only if it panics, which ends the world.
+        // The task fails only if it panics, and a panic aborts the simulation anyway.
         drop(trial.await);
     }
 }

@@ -1,5 +1,5 @@
-//! Contends for locks. Workers try, wait, give up, hold, release, drop their guards, or abandon
-//! them to expire.
+//! Workers that contend for locks. A worker tries a lock once, waits for it, or gives up waiting.
+//! After holding a lock, the worker releases it, drops its guard, or abandons it to expire.
 
 use std::time::Duration;
 
@@ -56,8 +56,8 @@ pub(super) async fn locker(mut worker: Worker) {
     }
 }
 
-/// Takes and leaves several locks with one session. Returns false if the last turn abandoned the
-/// session.
+/// Takes and gives up several locks in a row with one session. Returns false if the worker
+/// abandoned the session along with the last lock.
 async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
     for _ in 0..worker.below(20) + 1 {
         if worker.stopped() || !session.is_valid() {
@@ -71,7 +71,8 @@ async fn some_turns(worker: &mut Worker, session: &Session) -> bool {
     true
 }
 
-/// Takes, holds and leaves a lock. Returns false if it abandoned the lock with its session.
+/// Takes a lock, holds it, and gives it up. Returns false if the worker abandoned the lock and its
+/// session.
 async fn one_turn(worker: &mut Worker, session: Option<&Session>) -> bool {
     let wanted = wanted(worker);
     let Some(guard) = take(worker, &wanted, session).await else { return true };
@@ -99,7 +100,8 @@ pub(super) fn wanted(worker: &mut Worker) -> Wanted {
     Wanted { lock: name(number), mode }
 }
 
-/// Tries to take a lock. Returns `None` if it is held, or the worker gives up.
+/// Tries to take a lock. Returns `None` if another session holds the lock, or if the worker gives
+/// up waiting.
 async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -> Option<LockGuard> {
     let only_if_free = worker.chance(0.25);
     let lock = ready(worker, wanted, session);
@@ -121,7 +123,7 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     let bound = worker.time(20.0, 8_000.0);
     let given_up = match worker.chance(worker.common.weights.cancelled) {
         true => worker.time(1.0, 3_000.0),
-        // The worker eventually gives up an unbounded wait, too.
+        // Even when the call has no timeout, the worker eventually gives up waiting.
         false => Duration::from_secs(15),
     };
     let lock = match worker.chance(0.6) {
@@ -130,12 +132,12 @@ async fn take(worker: &mut Worker, wanted: &Wanted, session: Option<&Session>) -
     };
     let failed = |error: &_| match error {
         ringfence_client::Error::Refused { .. } => ended::repeated(error, attempts.all_answered()),
-        // After other errors, the claim may have been queued for a while. That is an effect, so the
-        // call doesn't count as refused.
+        // After other errors, the claim may have been queued for a while. Queuing a claim changes
+        // the state, so the call doesn't count as refused.
         _ => Ended::Unknown,
     };
-    // Record the wait only in the simulation. With real processes, the faults that excuse a late
-    // grant aren't known.
+    // Record the wait only in the simulation. With real processes, the checker doesn't know which
+    // faults could justify a late grant.
     let awaited = Awaited::Grant { lock: wanted.lock.clone(), session: subject };
     let _waiting = cfg!(madsim).then(|| worker.recorder().wait(worker.me(), None, awaited));
     let wait = worker.call(action, lock.acquire(), token, failed);
@@ -203,7 +205,8 @@ pub(super) async fn breaker(mut worker: Worker) {
     }
 }
 
-/// Releases or drops the guard, or abandons it with its session. Returns false in the last case.
+/// Releases or drops the guard, or abandons the guard and its session. Returns false if it
+/// abandoned them.
 async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
     let (session, token) = (guard.session().id(), guard.token());
     let action = Action::Release { lock: wanted.lock.clone(), session, token };
@@ -237,7 +240,7 @@ async fn late(worker: &mut Worker, lock: &str, token: u64) {
     }
 }
 
-/// Writes a key if the token is an owner's.
+/// Writes a key, on condition that the token still owns the lock.
 pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
     let (key, value) = (format!("f/{lock}"), worker.value());
     let txn = Txn::new().when_holds(lock, token).then(Op::put(&key, &value));
@@ -246,7 +249,7 @@ pub(super) async fn fenced_put(worker: &mut Worker, lock: &str, token: u64) {
     worker.call(action, kv.txn(txn), conditional, ended::write).await.ok();
 }
 
-/// Writes to the register that the lock protects. The write is delayed on its way, usually briefly,
+/// Writes to the register that the lock protects. The write is delayed in transit, usually briefly,
 /// so it can arrive after the lock is lost.
 pub(super) async fn write_register(worker: &mut Worker, lock: &str, token: u64) {
     let open = worker.recorder().call(worker.me(), Action::Register { lock: lock.to_owned(), token });

@@ -2,25 +2,28 @@
 //! history.
 //!
 //! Each kind of work has one file: locks, elections, sessions, keys, reads, watches. The seed
-//! determines the amount of each ([`Weights`]). `ended` classifies the answers: a call counts as
-//! refused only if the client reports that it certainly had no effect.
+//! determines how much of each kind a world gets ([`Weights`]). The module `ended` classifies the
+//! answers: a call counts as refused only if the client reports that the call certainly had no
+//! effect.
 //!
 //! Code that reads the history must know these conventions:
 //!
-//! - All workers share the keys `k/…`. Writes to `f/<lock>` are fenced. Keys `s/<session>/…` are
-//!   bound to their session and end with it. Locks are `l/…` and elections are `e/…`; their claims
+//! - All workers share the keys `k/…`. Writes to `f/<lock>` are fenced. The keys `s/<session>/…`
+//!   are deleted when their session ends. Locks are named `l/…` and elections `e/…`. Their claims
 //!   are keys as well.
-//! - The client draws a claim's suffix, so the suffix is unknown and empty in the history. The
-//!   session is also unknown (0) if the client opens one for the lock or the candidacy, unless the
-//!   answer named it.
-//! - The client releases or closes a dropped guard, latch or session in the background. The history
-//!   records that call as unknown. The same applies to an acquisition that was cancelled or timed
-//!   out: it was queued for a while, may have been granted, and is withdrawn.
-//! - The time of a candidate's claim counts from the start of its candidacy, or from its previous
-//!   leadership, because a latch campaigns again by itself.
+//! - A claim's suffix is empty in the history, because the client picks the suffix and the worker
+//!   never sees it.
+//! - If the client opens a session by itself for a lock or a campaign, the history has session 0,
+//!   unless the answer named the session.
+//! - When a guard, latch or session is dropped, the client releases or closes it in the background.
+//!   The history records the outcome of that call as unknown.
+//! - The outcome of a cancelled or timed-out acquisition is unknown too: its claim was queued for a
+//!   while, and may have been granted before it was withdrawn.
+//! - A latch campaigns again by itself, so the exact time of a candidate's claim is unknown. The
+//!   recorded call starts when the candidacy started, or at the candidate's previous leadership.
 //!
 //! The same workers run in the simulated world and against real processes. [`crate::testbed`]
-//! defines the interface that they need from either.
+//! defines the interface that both environments give to the workers.
 
 pub mod draw;
 pub mod weights;

@@ -1,5 +1,5 @@
-//! Reads keys and locks: linearizably on every server, stale with and without a minimum revision,
-//! and on servers that have just lost leadership.
+//! Workers that read keys and locks. They make linearizable reads on every server, and stale reads
+//! with and without a minimum revision. They also read on servers that have just lost leadership.
 
 use std::time::Duration;
 
@@ -35,8 +35,8 @@ pub(super) async fn reader(mut worker: Worker) {
 
 /// The interval at which [`former_reader`] checks for a new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// The timeout of a read on a former leader. It is short, so that a client that is cut off from
-/// that server doesn't wait until the server has learned of its successor.
+/// The timeout of a read on a former leader. It is short, so that a client that can't reach that
+/// server tries again before the server learns of its successor.
 const SOON: Duration = Duration::from_millis(300);
 
 /// A worker that reads on a former leader, while that server may not know of its successor.
@@ -75,7 +75,7 @@ pub(super) async fn newcomer_reader(mut worker: Worker) {
     }
 }
 
-/// Reads one key, or all of them.
+/// Reads one key, or all keys.
 async fn read(worker: &mut Worker, client: &Client, how: Read) {
     let key = worker.key();
     let (action, options) = match worker.below(5) {
@@ -102,7 +102,8 @@ async fn read_past(worker: &mut Worker, client: &Client) {
     }
 }
 
-/// Reads a key's versions. Each is recorded as a read at the revision just before the next version.
+/// Reads a key's versions. Each version is recorded as a read at the revision just before the next
+/// version.
 async fn read_history(worker: &mut Worker, client: &Client) {
     let key = worker.key();
     let Ok(history) = client.kv().history(&key, 20).await else { return };
@@ -119,7 +120,7 @@ pub(super) fn answered(read: &RangeResult) -> Answer {
     Answer::Read { found: read.kvs.iter().map(seen).collect(), revision: read.revision }
 }
 
-/// Converts a key for the history.
+/// Converts a key and its value to the form that the history records.
 pub(super) fn seen(kv: &KeyValue) -> Seen {
     Seen {
         key: String::from_utf8_lossy(&kv.key).into_owned(),

@@ -1,5 +1,5 @@
-//! The resources that locks protect: one register for each, outside the cluster. A register refuses
-//! tokens below the highest that it has seen.
+//! The resources that locks protect: one register for each lock, outside the cluster. A register
+//! refuses any token below the highest token that it has seen.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ pub(super) struct Registers {
 }
 
 impl Registers {
-    /// Writes with a token. Returns true if the register accepts it.
+    /// Writes with a token. Returns true if the register accepts the write.
     pub(super) fn write(&self, lock: &str, token: u64) -> bool {
         let mut highest = self.highest.lock().unwrap_or_else(PoisonError::into_inner);
         let seen = highest.entry(lock.to_owned()).or_default();

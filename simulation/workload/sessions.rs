@@ -1,6 +1,7 @@
-//! Opens sessions with their own keys, and then closes, drops or abandons them.
+//! Opens sessions, binds keys to them, and then closes, drops or abandons the sessions.
 //!
-//! The keys are below `s/`. Only their session writes them, and no read asks for them.
+//! The keys are below `s/`. Only the session that owns a key writes it, and no worker reads these
+//! keys.
 
 use ringfence_client::PutOptions;
 

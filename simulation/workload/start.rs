@@ -110,7 +110,8 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
         all.into_iter().filter(|kind| technique(*kind).is_none_or(|its| testbed.plan().allows(its))).collect();
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
-        // Distribute the workers round-robin, so that all clients get similar numbers and kinds.
+        // Distribute the workers round-robin, so that all clients get a similar number and mix of
+        // workers.
         let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
@@ -177,8 +178,9 @@ fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
 
 #[cfg(madsim)]
 fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    // Leave out ordered writes over connections. When a full state refuses one of them, it
-    // renumbers the later ones, so the checker couldn't know their order.
+    // Leave out the workers that send ordered writes over connections. If a state at its memory
+    // limit refuses one such write, the later writes are renumbered, so the checker couldn't know
+    // their order.
     kinds.retain(|kind| *kind != Kind::Command(SimulatedKind::Connected));
     kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(SimulatedKind::Moment(kind))));
     kinds
@@ -222,7 +224,8 @@ fn commands(_: &Weights) -> [(Kind, u64); 0] {
     []
 }
 
-/// Runs a client's workers, and restarts them whenever its machine was switched off.
+/// Runs a client's workers, and restarts them after each time that the client's machine is switched
+/// off.
 #[cfg(madsim)]
 async fn works_on(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(u64, Kind)>) {
     for life in 0.. {
@@ -252,7 +255,7 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
         workers.push(tokio::spawn(counted(common.clone(), kind, worker)));
     }
     for worker in workers {
-        // The task fails only if it panics, which ends the world.
+        // The task fails only if it panics, and a panic aborts the simulation anyway.
         drop(worker.await);
     }
 }
@@ -260,8 +263,8 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
 async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
     let _counted = Counted::new(&common.working);
     match kind {
-        // Never cancel watchers. Some must stay to the end, and the others stop promptly by
-        // themselves.
+        // Never cancel watchers. Some must run until the world ends, and the others stop promptly
+        // by themselves.
         Kind::Watcher => work(kind, worker).await,
         // These workers keep running through the calm period after the faults.
         #[cfg(madsim)]
@@ -330,13 +333,13 @@ fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = (
 }
 
 impl Workers {
-    /// Stops the work, waits for the open calls, and drops those that don't end in time. Watchers
-    /// that stay to the end continue until [`final_read`](super::final_read).
+    /// Tells the workers to stop, waits for the calls in progress, and drops the calls that don't
+    /// finish in time. The long-running watchers continue until [`final_read`](super::final_read).
     pub async fn finish(&mut self) {
         self.common.stop.stop();
         let waiting = async {
-            // Don't wait for the workers that outlast the others, such as watchers that stay to the
-            // end.
+            // Don't wait for the workers that outlast the others, such as the watchers that run
+            // until the world ends.
             while self.common.working.load(Ordering::Relaxed) > self.common.enduring.load(Ordering::Relaxed) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -345,7 +348,7 @@ impl Workers {
         self.common.cut.stop();
     }
 
-    /// Waits a while for all workers, and drops those that remain.
+    /// Waits a while for all workers, and drops those that are still running.
     pub(super) async fn join(&mut self) {
         for mut machine in self.machines.drain(..) {
             if tokio::time::timeout(END_MAX, &mut machine).await.is_err() {

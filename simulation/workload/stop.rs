@@ -54,7 +54,7 @@ impl Stop {
         }
     }
 
-    /// Sleeps, at most until the signal.
+    /// Sleeps for `time`, or until the signal is raised.
     pub async fn sleep(&self, time: Duration) {
         self.or(tokio::time::sleep(time)).await;
     }

@@ -14,9 +14,9 @@ use crate::{
 pub(super) const MACHINE: ClientId = 1;
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Repeats `attempt` at each voter until it returns true, and records whether that took less than
-/// `bound`. Does nothing if faults interrupted the upgrade to the feature level that the protocol
-/// needs.
+/// Repeats `attempt` at each voter until the attempt returns true, and records whether that took
+/// less than `bound`. Does nothing if faults interrupted the upgrade to the feature level that the
+/// protocol needs.
 pub(super) async fn serve_at_each_voter<F>(world: &World, what: &str, bound: Duration, attempt: fn(World, Server) -> F)
 where
     F: Future<Output = bool> + Send + 'static,

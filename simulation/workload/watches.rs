@@ -1,5 +1,6 @@
-//! Watches from the current, past and future revisions, with and without a snapshot. Workers drop
-//! and resume watches, read slowly, and keep some open until the world ends.
+//! Workers that watch keys, starting at the current, a past or a future revision, with or without a
+//! snapshot. The workers drop and resume watches, read slowly, and keep some watches open until the
+//! world ends.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -65,8 +66,8 @@ fn plan(worker: &mut Worker) -> WatchPlan {
     WatchPlan { prefix, from, snapshot, progress }
 }
 
-/// Watches for a while, or to the end. Returns the revision at which to resume, or 0 if that is
-/// unknown.
+/// Watches for a while, or until the world ends. Returns the revision at which to resume, or 0 if
+/// that is unknown.
 async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f64) -> u64 {
     let mut options = WatchOptions::prefix(&plan.prefix);
     if plan.from > 0 {
@@ -122,7 +123,8 @@ async fn to_the_end(worker: &Worker, reading: &mut Reading) {
             reading.open.stayed_to_the_end();
             return;
         }
-        // The final revision is known only later, so time out regularly to check for it.
+        // The final revision is known only later, so time out regularly to check whether it has
+        // been set.
         let next = tokio::time::timeout(Duration::from_millis(500), reading.next());
         if let Some(Ok(false)) | None = common.over.or(next).await {
             return;
@@ -134,7 +136,7 @@ async fn to_the_end(worker: &Worker, reading: &mut Reading) {
 struct Reading {
     watcher: Watcher,
     open: OpenWatch,
-    /// The keys of the snapshot's parts that have arrived so far.
+    /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
 }
 

@@ -1,5 +1,5 @@
 //! The amount of each kind of work, drawn from the seed. In some worlds many workers contend for
-//! one lock, and others have no locks at all.
+//! one lock, while other worlds have no locks at all.
 
 use rand::{Rng, RngExt};
 
@@ -15,8 +15,8 @@ pub enum Sharing {
     Permits(u32),
 }
 
-/// The amount of each kind of work. Numbers of workers are totals for all clients, and 0 disables
-/// that kind.
+/// The amount of each kind of work. A field that counts workers gives the total over all clients,
+/// and 0 disables that kind of worker.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Weights {
     /// The approximate rate of calls, for all workers together.
@@ -54,8 +54,8 @@ pub struct Weights {
     pub commands: Commands,
 }
 
-/// The amount of work that only the simulated world can request. The fields are numbers of workers,
-/// as in [`Weights`].
+/// The amount of each kind of work that runs only in the simulated world. Each field is a number of
+/// workers, as in [`Weights`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Commands {
     /// Workers that run transactions with every feature of the core.
@@ -113,8 +113,8 @@ impl Weights {
         weights
     }
 
-    /// Adds the kinds of work that rare moments need. It adds no changes of the access rules,
-    /// because those wake every waiter, which would hide a lost wake-up.
+    /// Adds the kinds of work that rare moments need. Adds no worker that changes the access rules:
+    /// such a change wakes every waiter, which would hide a lost wake-up.
     #[must_use]
     pub fn with_every_kind(mut self) -> Self {
         let commands = &mut self.commands;
@@ -127,9 +127,9 @@ impl Weights {
         self
     }
 
-    /// Adjusts the other work for a world with Redis clients. Those don't log in, so no worker may
-    /// enforce access rules. With `alone`, there is no other work, and the log is idle whenever the
-    /// Redis clients rest.
+    /// Adjusts the other work for a world with Redis clients. Redis clients don't log in, so no
+    /// worker may enforce access rules. With `alone`, there is no other work, and the log is idle
+    /// whenever the Redis clients rest.
     #[must_use]
     pub fn beside_redis(self, alone: bool) -> Self {
         if !alone {
@@ -151,9 +151,9 @@ impl Weights {
         }
     }
 
-    /// Adjusts the other work for a world with sets of locks. Single claims and etcd's clients
-    /// share at least three locks with the sets. The queues are kept short, so that sets are
-    /// granted often.
+    /// Adjusts the other work for a world with sets of locks. At least three locks are used both in
+    /// sets and by the workers that take single locks, including etcd's clients. The queues are
+    /// kept short, so that sets are granted often.
     #[must_use]
     pub fn beside_sets(mut self) -> Self {
         self.locks.resize(self.locks.len().max(3), Sharing::Exclusive);

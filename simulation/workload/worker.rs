@@ -28,17 +28,17 @@ pub(super) struct Common {
     pub(super) registers: Registers,
     /// A counter that makes each written value unique.
     values: AtomicU64,
-    /// The final revision, up to which the watchers that stay to the end must read. It is 0 until
-    /// all activity has stopped.
+    /// The final revision. The watchers that run until the world ends must read up to this
+    /// revision. It is 0 until all activity has stopped.
     pub(super) last_revision: AtomicU64,
     /// The number of running workers.
     pub(super) working: AtomicU64,
-    /// The number of running workers that outlast the others: some watchers, callers for sets, and
-    /// candidates.
+    /// The number of running workers that outlast the others: some watchers, some callers that wait
+    /// for sets of locks, and some candidates.
     pub(super) enduring: AtomicU64,
     /// Cancels workers that should have stopped long ago.
     pub(super) cut: Stop,
-    /// Signals that the watchers that stayed to the end must stop.
+    /// Signals that the watchers that run until the world ends must stop now.
     pub(super) over: Stop,
     /// Signals that access rules are enforced.
     #[cfg(madsim)]
@@ -78,7 +78,7 @@ impl Common {
 pub(super) struct ClientState {
     pub(super) me: ClientId,
     pub(super) client: Client,
-    /// Clients that were each given only one server, by that server's id.
+    /// For each server id, a client that was given only that server's address.
     pinned: Mutex<BTreeMap<u64, Client>>,
     /// The newest revision that this client has seen.
     seen: AtomicU64,
@@ -131,7 +131,7 @@ impl Worker {
         }
     }
 
-    /// Returns a client that knows only this server, until it learns of the others.
+    /// Returns a client that knows only this server, until the client discovers the other servers.
     pub(super) fn at(&mut self, server: u64) -> Client {
         let deadline = self.deadline();
         let mut pinned = self.shared.pinned.lock().unwrap_or_else(PoisonError::into_inner);
@@ -193,7 +193,8 @@ impl Worker {
         self.stop().sleep(pause).await;
     }
 
-    /// Makes a call, and records it. `answer` converts its result, and `failed` its error.
+    /// Makes a call, and records it. `answer` converts the call's result, and `failed` converts its
+    /// error.
     pub(super) async fn call<T>(
         &self,
         action: Action,
@@ -216,7 +217,8 @@ impl Worker {
         result
     }
 
-    /// Draws a TTL up to this world's longest, and sometimes the shortest possible.
+    /// Draws a TTL up to this world's maximum. Sometimes returns the shortest TTL that the cluster
+    /// allows.
     pub(super) fn ttl(&mut self) -> Duration {
         if self.chance(0.15) {
             return Duration::from_millis(TTL_MS_MIN as u64);
@@ -286,7 +288,8 @@ impl Attempts {
     }
 
     pub(super) fn all_answered(&self) -> bool {
-        // Outside the simulation the client doesn't report attempts, so any may be unanswered.
+        // Outside the simulation the client doesn't report attempts, so assume that an attempt may
+        // have gone unanswered.
         cfg!(madsim) && unsure::count(self.subject) == self.before
     }
 }

@@ -1,4 +1,4 @@
-//! Creates clients, and polls for conditions that they can observe.
+//! Creates clients, and polls for conditions that clients can observe.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub async fn status(id: u64) -> Result<MemberStatus, String> {
 /// Polls until `poll` succeeds.
 ///
 /// # Errors
-/// After a minute of simulated time, with the last error.
+/// The last error of `poll`, if it still fails after a minute of simulated time.
 pub async fn until<T, F>(what: &str, mut poll: impl FnMut() -> F) -> Result<T, String>
 where
     F: Future<Output = Result<T, String>>,

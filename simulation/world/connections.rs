@@ -7,8 +7,8 @@ use ringfence_probes::hooks::Transit;
 use super::{Disturbance, Machine, Trouble, World, state::Inner};
 
 impl World {
-    /// Starts a fault on the connections between a server and its clients. It strikes `permille` of
-    /// every thousand TCP segments.
+    /// Starts a fault on the connections between a server and its clients. The fault affects
+    /// `permille` out of every thousand TCP segments.
     pub fn disturb(&self, server: u64, trouble: Trouble, permille: u32) -> Disturbance {
         let share = f64::from(permille.min(1000)) / 1000.0;
         let disturbance = Disturbance { server, trouble, share, struck: Arc::default() };
@@ -17,7 +17,7 @@ impl World {
         disturbance
     }
 
-    /// Ends a disturbance, and returns how often it struck.
+    /// Ends a disturbance, and returns how many segments it affected.
     pub fn calm(&self, disturbance: &Disturbance) -> u64 {
         self.inner().net.disturbances.retain(|other| !Arc::ptr_eq(&other.struck, &disturbance.struck));
         self.note_weather();

@@ -12,8 +12,8 @@ const LINES_MAX: usize = 6;
 
 /// Lists the differences between two servers' states, one on each line.
 pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &State)) -> Vec<String> {
-    // Disable the planted mistake meanwhile. The comparison uses the snapshot code, so a mistake in
-    // that code would hide its own effect.
+    // Disable any planted bug during the comparison. The comparison uses the snapshot code, so a
+    // bug planted in that code would hide its own effect.
     let made = Bug::ALL.iter().copied().find(|bug| bugs::on(*bug));
     bugs::switch(None);
     let (here, there) = (parts(state), parts(other_state));
@@ -36,8 +36,8 @@ pub(super) fn between((one, state): (u64, &State), (other, other_state): (u64, &
     lines
 }
 
-/// Lists the differences in an entry's effects on two servers whose states are equal after it:
-/// another order, or effects that the state doesn't keep.
+/// Lists how an entry's effects differ between two servers that reached equal states. The effects
+/// may be in a different order, or may differ in something that the state doesn't store.
 pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entry)) -> Vec<String> {
     let claims = |claims: &[(String, u64, u64)]| {
         let claims = claims.iter().map(|(name, _, token)| format!("{name} {token}"));

@@ -23,8 +23,8 @@ pub enum Unanswered {
 }
 
 impl World {
-    /// Sends `question` from the calling client's machine to a server, and runs it there. Cancel
-    /// safe: a request that was sent continues.
+    /// Sends `question` from the calling client's machine to a server, and runs it on that server.
+    /// Cancel safe: once the request is sent, the server runs it even if the caller cancels.
     ///
     /// # Errors
     /// No answer arrived.
@@ -50,7 +50,7 @@ impl World {
         pass("call", server, false, Err(Unanswered::Unknown), call).await
     }
 
-    /// Returns the service of a running server, if its version is new enough.
+    /// Returns the service of a running server, if the server's version is new enough.
     fn service(&self, id: u64) -> Option<(NodeHandle, Service)> {
         let inner = self.inner();
         let service = inner.servers.get(&id)?.service.clone()?;

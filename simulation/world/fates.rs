@@ -1,5 +1,5 @@
-//! Holds the network's active faults, and draws the fate of each message and TCP segment: whether
-//! it arrives, and when.
+//! Stores the network's active faults, and randomly decides the fate of each message and TCP
+//! segment: whether it arrives, and when.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,13 +17,14 @@ use crate::history::Machine;
 
 /// The latency of a segment in microseconds, the same as that of messages.
 const LATENCY_US: std::ops::Range<u64> = 1_000..10_000;
-/// Connections break this many times less often than messages get lost, since a break affects many
-/// calls.
+/// The probability of losing a message is divided by this factor to get the probability of breaking
+/// a connection, since one break affects many calls.
 const RARER: f64 = 4.0;
 /// The delay of a segment that hangs. It exceeds every client's timeout.
 const HANGS: Duration = Duration::from_secs(60);
 
-/// The probability of each fault of a message. Other messages arrive normally.
+/// The probability that a message suffers each kind of fault. A message without a fault arrives
+/// normally.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Odds {
     /// The message arrives late, by up to [`Odds::late_max`].
@@ -61,7 +62,7 @@ pub enum Trouble {
 }
 
 /// A fault that affects a share of the traffic between a server and its clients, until
-/// `World::calm` ends it.
+/// `World::calm` ends the fault.
 #[derive(Clone, Debug)]
 pub struct Disturbance {
     pub(super) server: u64,
@@ -76,7 +77,8 @@ pub(super) struct Net {
     chance: SmallRng,
     pub(super) faults: MessageFaults,
     pub(super) slow: BTreeMap<(Machine, Machine), Duration>,
-    /// The duration of each server's syncs, which delay entries as links do.
+    /// How long each server's disk syncs take. A slow sync delays entries, just as a slow link
+    /// does.
     pub(super) syncs: BTreeMap<u64, Duration>,
     /// Each server's delay before it applies committed entries.
     pub(super) applies: BTreeMap<u64, Duration>,
@@ -105,7 +107,7 @@ impl Net {
         }
     }
 
-    /// Returns the longest delay between servers, and true if messages get lost.
+    /// Returns the longest delay between servers, and whether messages get lost.
     pub(super) fn weather(&self) -> (Duration, bool) {
         let links =
             self.slow.iter().filter(|((from, to), _)| matches!((from, to), (Machine::Server(_), Machine::Server(_))));
@@ -120,8 +122,9 @@ impl Net {
     /// Draws a message's fate.
     pub(super) fn fate(&mut self, from: Machine, message: Message) -> Fate {
         let to = Machine::Server(message.to);
-        // Let a call over a cut link go unanswered, as a real one would; in madsim it would fail at
-        // once. Streams need no help: madsim stalls their messages, as TCP does.
+        // Let a call over a cut link go unanswered, as on a real network. Left to madsim, the call
+        // would fail at once. Streams need no special handling: madsim stalls their messages, as
+        // TCP does.
         if !matches!(message.kind, "stream" | "snapshot") {
             if self.cut.contains(&(from, to)) {
                 return Fate::Hang;

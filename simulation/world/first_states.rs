@@ -1,5 +1,5 @@
-//! Keeps the first state that any replica reached at each recent index, to compare the other
-//! replicas with it.
+//! For each recent log index, keeps the state of the first replica that reached the index. The
+//! other replicas are compared with that state.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +11,8 @@ const STATES_MAX: usize = 1000;
 /// Maximum number of differences to record. Once two states differ, all later ones do too.
 const DIFFERENCES_MAX: u32 = 3;
 
-/// For each recent index, the first server that reached it, and its state. Keeping them is cheap,
-/// since the states share most of their memory.
+/// For each recent index, the first server that reached the index, and that server's state. Keeping
+/// many states is cheap, since they share most of their memory.
 #[derive(Default)]
 pub(super) struct FirstStates {
     by_index: BTreeMap<u64, (u64, State)>,
@@ -27,8 +27,8 @@ impl FirstStates {
     }
 
     /// Returns the server that first reached this entry, and its state at that point. Returns
-    /// `None` if this server is the first, or if enough differences are recorded: the first few
-    /// explain the rest.
+    /// `None` if this server is the first, or if enough differences are recorded already, since
+    /// later differences follow from the first few.
     pub(super) fn first(&mut self, index: u64, server: u64, state: &State) -> Option<(u64, State)> {
         if self.differences >= DIFFERENCES_MAX {
             return None;

@@ -10,12 +10,12 @@ use ringfence_server::server::Server;
 use super::World;
 use crate::history::Health;
 
-/// The interval at which readiness and alarms are sampled. The bound of the checker `agreement`
-/// includes it.
+/// The interval at which readiness and alarms are sampled. The time limit in the checker
+/// `agreement` allows for this interval.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 
 impl World {
-    /// Records a server's condition for as long as it runs.
+    /// Records a server's readiness and alarms for as long as the server runs.
     pub(super) async fn watch_health(&self, id: u64, server: &Server, is_foreign: bool) {
         loop {
             let status = server.node().status();
@@ -38,7 +38,7 @@ impl World {
         self.recorder().health(Health { server: id, ..Health::default() });
     }
 
-    /// Returns true if a server runs, and last reported an alarm of this kind.
+    /// Returns true if the server is running, and its latest report included an alarm of this kind.
     #[must_use]
     pub fn has_alarm(&self, id: u64, kind: AlarmKind) -> bool {
         self.recorder().read(|history| {

@@ -13,7 +13,7 @@ use crate::{history, techniques::Technique};
 
 /// The size of the parts in which a watch sends a revision: enough for one or two events.
 const PART_BYTES: usize = 220;
-/// The pause between two parts, long enough for a fault to strike in it.
+/// The pause between two parts, long enough for a fault to strike between them.
 const PART_GAP: Duration = Duration::from_millis(2);
 
 /// Holds the world weakly, so that the hooks don't keep it alive.
@@ -127,15 +127,15 @@ impl hooks::World for WorldHooks {
 }
 
 impl World {
-    /// Reports a client's event as if it had happened on the leader, so that a fault can strike
-    /// there. Does nothing without a leader.
+    /// Reports a client's event as if it had happened on the leader, so that a fault can strike the
+    /// leader. Does nothing if there is no leader.
     pub(crate) fn emit_on_leader(&self, happening: Happening) {
         if let Some(leader) = self.leader() {
             self.emit(leader, happening);
         }
     }
 
-    /// Counts an event on a server, and sends it to all subscribers.
+    /// Counts an event on a server, and sends the event to all subscribers.
     pub(crate) fn emit(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
         let mut inner = self.inner();

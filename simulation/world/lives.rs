@@ -1,5 +1,5 @@
-//! Starts, stops, kills and restarts servers. A **life** is a server's time from one start to its
-//! end.
+//! Starts, stops, kills and restarts servers. A **life** is one run of a server, from its start
+//! until it stops.
 
 use std::{sync::Arc, time::Duration};
 
@@ -55,13 +55,14 @@ impl World {
         self.boot(id);
     }
 
-    /// The newest feature level that any server understands, or will after its next start.
+    /// The newest feature level that any server understands, or will understand after its next
+    /// start.
     #[must_use]
     pub fn newest_level(&self) -> u32 {
         self.inner().servers.values().map(|server| server.level).max().unwrap_or(self.plan().level)
     }
 
-    /// The newest feature level that a server understands, or will after its next start.
+    /// The newest feature level that a server understands, or will understand after its next start.
     #[must_use]
     pub fn level(&self, id: u64) -> Option<u32> {
         self.inner().servers.get(&id).map(|server| server.level)
@@ -106,13 +107,13 @@ impl World {
         self.inner().servers.get(&id).is_some_and(|server| server.paused)
     }
 
-    /// Returns the error with which the server's last life ended, if any.
+    /// Returns the error with which the server last exited, if any.
     #[must_use]
     pub fn failure(&self, id: u64) -> Option<String> {
         self.inner().servers.get(&id).and_then(|server| server.failure.clone())
     }
 
-    /// The leader of the newest term that was seen, if it is up.
+    /// The leader of the newest term that was seen, if that server is up.
     #[must_use]
     pub fn leader(&self) -> Option<u64> {
         let inner = self.inner();
@@ -126,8 +127,8 @@ impl World {
         member(id)
     }
 
-    /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if it was
-    /// down.
+    /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if the
+    /// server was already down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
         let Some((disk, up)) = self.inner().servers.get(&id).map(|server| (server.disk.clone(), server.up)) else {
             return false;
@@ -156,15 +157,16 @@ impl World {
         true
     }
 
-    /// Allows a server to exit during this life, because its disk fails or is full.
+    /// Marks the server as allowed to exit with an error until its next start, because its disk
+    /// fails or is full.
     pub fn excuse(&self, id: u64) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.excused = true;
         }
     }
 
-    /// Corrupts a record of a server's log, so that it may refuse to start. Returns false if there
-    /// is no such record.
+    /// Corrupts a record of a server's log, after which the server is allowed to refuse to start.
+    /// Returns false if there is no such record.
     pub fn rot(&self, id: u64, index: u64) -> bool {
         let mut inner = self.inner();
         let Some(server) = inner.servers.get_mut(&id) else { return false };
@@ -173,7 +175,7 @@ impl World {
         rotten
     }
 
-    /// Starts a server from its disk. Returns false if it runs or is retired.
+    /// Starts a server from its disk. Returns false if the server is already running or is retired.
     pub fn boot(&self, id: u64) -> bool {
         let (node, life, settings, stopped) = {
             let mut inner = self.inner();
@@ -204,7 +206,8 @@ impl World {
         true
     }
 
-    /// Pauses all tasks of a server. Its messages wait. Returns false if it is down or paused.
+    /// Pauses all tasks of a server. Messages to the server are queued meanwhile. Returns false if
+    /// the server is down or already paused.
     pub fn pause(&self, id: u64) -> bool {
         self.set_paused(id, true)
     }
@@ -241,8 +244,8 @@ impl World {
         node.is_some_and(|node| !self.shared.handle.is_exit(node))
     }
 
-    /// Switches a client's machine off, or on again without its state. Returns false if nothing
-    /// changed.
+    /// Switches a client's machine off, or switches it on again with its state lost. Returns false
+    /// if nothing changed.
     pub fn switch_client(&self, client: u32, on: bool) -> bool {
         let machine = Machine::Client(client);
         let Some(node) = self.inner().machines.get(&machine).copied() else { return false };
@@ -265,7 +268,8 @@ impl World {
         self.recorder().condition(if paused { Condition::Paused(machine) } else { Condition::Up(machine) });
     }
 
-    /// Stops a server gracefully, and waits up to 30 s. Returns false if it is down or paused.
+    /// Stops a server gracefully, and waits up to 30 s. Returns false if the server is down or
+    /// paused.
     pub async fn stop(&self, id: u64) -> bool {
         let stop = {
             let mut inner = self.inner();
@@ -281,8 +285,8 @@ impl World {
         true
     }
 
-    /// Switches all machines off. Their tasks hold references to the world, which would otherwise
-    /// never be freed.
+    /// Switches all machines off. Their tasks hold references to the world, so the world would
+    /// otherwise never be freed.
     pub async fn end(&self) {
         let machines: Vec<_> = self.inner().machines.values().copied().collect();
         for node in machines {
@@ -331,7 +335,7 @@ impl World {
         node.is_some_and(|node| node.status().waits_for.is_none())
     }
 
-    /// Cleans up after a server's life.
+    /// Cleans up after a server has stopped.
     fn ended(&self, id: u64, failure: Option<String>) {
         let (node, _held) = {
             let mut inner = self.inner();
@@ -374,7 +378,7 @@ impl World {
     }
 }
 
-/// Runs one life of a server, on its own machine.
+/// Runs a server on its own machine, from its start until it stops.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
     let replica = Replica::new();
     let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);

@@ -16,7 +16,8 @@ impl World {
         }
     }
 
-    /// Records the durable contents of a server's disk, unless it is damaged or another cluster's.
+    /// Records the durable contents of a server's disk, unless the disk is damaged or belongs to
+    /// another cluster.
     pub fn record_log(&self, id: u64) {
         let counts =
             self.inner().servers.get(&id).is_some_and(|server| !server.damaged && server.setup == Setup::Member);

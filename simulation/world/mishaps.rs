@@ -1,4 +1,5 @@
-//! Damaged and rolled-back disks, second clusters, and misapplied entries.
+//! Faults that damage or roll back a disk, start a second cluster, or make a server apply an entry
+//! wrongly.
 
 use std::time::Duration;
 
@@ -42,8 +43,9 @@ impl World {
         })
     }
 
-    /// Empties a server's disk, and makes it found an unreachable cluster. Returns true once that
-    /// cluster has its instance id, and false if `gives_up` returns true first.
+    /// Empties a server's disk, and makes the server bootstrap a new cluster that no other machine
+    /// can reach. Returns true once that cluster has its instance id, and false if `gives_up`
+    /// returns true first.
     pub async fn found_twin(&self, id: u64, gives_up: impl Fn() -> bool) -> bool {
         self.lose_disk(id);
         self.reconfigure(id, Setup::HiddenTwin);
@@ -61,10 +63,12 @@ impl World {
         false
     }
 
-    /// Empties a server's disk, and makes it found a cluster of another name with this state.
+    /// Empties a server's disk, and makes the server bootstrap a cluster that has another name and
+    /// starts with this state.
     ///
-    /// `ringfenced restore` writes real files. Here the state goes straight into the replica, while
-    /// the founder still listens for a leader, so it reaches the disk only with the first snapshot.
+    /// Unlike `ringfenced restore`, this method writes no files. It puts the state straight into
+    /// the replica while the new server is still waiting for a leader. So the state reaches the
+    /// disk only with the first snapshot.
     pub async fn restore(&self, id: u64, state: State) {
         self.recorder().break_assumptions();
         self.lose_disk(id);
@@ -79,7 +83,8 @@ impl World {
         }
     }
 
-    /// Ends a server's process, and deletes a part of its files. It may refuse to start.
+    /// Ends a server's process, and deletes some of the server's files. The server is then allowed
+    /// to refuse to start.
     pub fn damage_disk(&self, id: u64, damage: fn(&MemoryDisk)) {
         self.kill(id, Kept::All);
         if let Some(server) = self.inner().servers.get_mut(&id) {
@@ -94,9 +99,9 @@ impl World {
         self.failure(id).is_some() && self.inner().servers.get(&id).is_some_and(|server| server.damaged)
     }
 
-    /// Records how a server treats the damaged disk from which it has started. If it waits for
-    /// readmission, the disk counts as lost. Otherwise its log is sampled, and the checkers require
-    /// all its earlier votes and entries.
+    /// Records how a server treats the damaged disk from which it has started. If the server waits
+    /// for readmission, the disk counts as lost. Otherwise the log is sampled, and the checkers
+    /// require the disk to hold all of the server's earlier votes and entries.
     pub(super) fn record_accepted_disk(&self, id: u64) {
         let was_damaged = self.inner().servers.get_mut(&id).is_some_and(|server| std::mem::take(&mut server.damaged));
         match was_damaged {

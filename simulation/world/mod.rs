@@ -1,28 +1,30 @@
 //! Servers with their disks and clocks, machines for clients, and the links between them.
 //!
-//! The state:
+//! Modules that hold the state:
 //!
 //! - `state`: [`World`], and the state that all its methods share.
 //! - `plan`, `setup`, `addresses`: the configuration of the world and of each server.
 //! - `fates`: the network's active faults, and their effect on each message.
-//! - `first_states`, `difference`: compare each replica's state with the first at the same index.
+//! - `first_states`, `difference`: compare each replica's state with that of the first replica to
+//!   reach the same index.
 //! - `redis_keys`: records the changes of Redis keys.
 //!
-//! The methods that act on it:
+//! Modules with methods that act on the state:
 //!
 //! - [`lives`]: starts, stops, kills and restarts servers.
-//! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
+//! - `mishaps`: damages and rolls back disks, starts second clusters, and misapplies entries.
 //! - [`net`]: cuts and delays links, and sets the faults of messages.
 //! - [`connections`]: breaks and stalls TCP connections.
 //! - `health`: records each server's readiness and alarms.
 //! - [`logs`]: records the logs on the servers' disks.
 //! - [`observer`]: records the entries that replicas apply.
 //! - `requests`: records which parts of the API the workload uses.
-//! - `direct_calls`: client requests that the public API doesn't offer.
-//! - `hooks`: internal events that servers and clients report, and their queries to the world.
+//! - `direct_calls`: lets clients make requests that the public API doesn't offer.
+//! - `hooks`: lets servers and clients report internal events and query the world.
 //! - [`clients`]: creates clients, and polls for conditions.
 //!
-//! All of it runs on one thread. A [`World`] is cheap to clone; clones are the same world.
+//! The whole world runs on one thread. A [`World`] is cheap to clone; all clones refer to the same
+//! world.
 
 use std::{net::Ipv4Addr, time::Duration};
 

@@ -17,7 +17,7 @@ use ringfence_replica::{Observer, Replica};
 use super::{World, difference};
 use crate::history::{Applied, Entry, Mode, Version};
 
-/// A session with less time than this is about to expire.
+/// A session with less time left than this is about to expire.
 const NEAR_END_MS: u64 = 300;
 
 /// Records the entries that one replica applies, until its server stops.
@@ -42,7 +42,8 @@ impl ReplicaObserver {
         if let Some((other, first)) = first {
             let same = first.read(&Stats).unwrap_or_default().hash == hash;
             // After a snapshot, compare the states even if their hashes are equal. A snapshot
-            // carries its writer's hash, even if a bug has omitted a part of the state.
+            // carries the hash from the server that wrote it, so the hashes match even if a bug has
+            // left part of the state out of the snapshot.
             let mut what = Vec::new();
             if installed || !same {
                 what = difference::between((server, state), (other, &first));
@@ -65,8 +66,8 @@ impl Observer for ReplicaObserver {
         let effects = effects::take();
         let voters = voters::take();
         if index == 0 && !outcome.replies.is_empty() {
-            // Ignore this report. It comes from a planted mistake, which reports an entry before it
-            // is applied.
+            // Ignore this report. It comes from a planted bug that reports an entry before the
+            // entry is applied.
             return;
         }
         let state = self.replica.upgrade().map(|replica| replica.state().1).unwrap_or_default();
@@ -109,7 +110,8 @@ impl Observer for Unrecorded {
     fn installed(&self, _: u64, _: &State) {}
 }
 
-/// Builds a history entry from an outcome and the effects that the outcome doesn't report.
+/// Builds a history entry from an outcome, plus `effects`, which holds what the outcome doesn't
+/// report.
 fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     let events = outcome.changes.iter().flat_map(|change| &change.events);
     let versions: Vec<KeyVersion> = events.map(ringfence_core::Event::version).collect();
@@ -123,7 +125,7 @@ fn entry(outcome: &Outcome, effects: Effects) -> Entry {
     let advanced = replies().filter_map(|reply| match reply {
         Reply::RevisionAdvanced { revision } => Some(*revision),
         Reply::Tree(reply) => Some(reply.revision),
-        // Raising the level creates revision 1, if that doesn't exist yet.
+        // Raising the level creates revision 1, if the state has no revision yet.
         Reply::LevelRaised { level: LEVEL_ETCD.. } => Some(1),
         _ => None,
     });
@@ -167,7 +169,7 @@ fn claimed_by_put(version: &KeyVersion) -> Option<(String, u64, u64, Mode)> {
     Some((name.to_owned(), version.session?.0, version.mod_revision, Mode::Exclusive))
 }
 
-/// Returns the claim that a reply reports, whether it is new or was requested again.
+/// Returns the claim that a reply reports, whether the claim is new or was requested again.
 fn claimed(reply: &Reply) -> Option<(String, u64, u64, Mode)> {
     let Reply::Claimed(claim) = reply else { return None };
     let mode = match claim.mode {

@@ -9,9 +9,9 @@ use crate::techniques::Technique;
 /// The configuration of a world.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The number of founders. Their ids count from 1.
+    /// The number of servers that form the initial cluster. Their ids count from 1.
     pub servers: u8,
-    /// The feature level that the founders support at first.
+    /// The feature level that the initial servers support at first.
     pub level: u32,
     /// Machines for clients, numbered from 1.
     pub clients: u8,
@@ -19,7 +19,7 @@ pub struct Plan {
     pub seed: u64,
     /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
-    /// The number of entries before a snapshot that stay in the log.
+    /// The number of entries that the log retains from before the latest snapshot.
     pub keep_entries: u64,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
@@ -39,9 +39,10 @@ pub struct Plan {
     pub redis: bool,
     /// If true, workers take sets of locks, campaign with priorities, and hang under `max_hold`.
     pub sets: bool,
-    /// If true, workers cause rare moments, and watches get each revision in small parts.
+    /// If true, the workers in `workload/moments` bring about rare situations, and watches receive
+    /// each revision in small parts.
     pub moments: bool,
-    /// A technique to leave out.
+    /// A testing technique that this world must not use.
     pub without: Option<Technique>,
 }
 

@@ -1,5 +1,5 @@
-//! Records the changes of the Redis workload's keys. A renewal makes no revision, so this module
-//! reads the keys after each entry.
+//! Records the changes of the Redis workload's keys. Extending a key's expiry creates no revision
+//! and thus no event, so this module reads the keys after each entry.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use crate::history::{
 };
 
 const DATABASE: &str = "redis/0/";
-/// The start of a stored collection. A letter for its type follows, then its items with their
-/// lengths.
+/// The prefix of a stored collection. It is followed by a letter for the collection's type, and
+/// then by the items with their lengths.
 const MAGIC: &[u8] = b"\xffredis\0";
 
 /// The keys after the last recorded entry.
@@ -21,7 +21,7 @@ const MAGIC: &[u8] = b"\xffredis\0";
 pub(super) struct RedisKeys(BTreeMap<String, Stored>);
 
 impl RedisKeys {
-    /// Records the changes of the next entry, which led to this state.
+    /// Records the changes made by the next entry. `state` is the state after that entry.
     pub(super) fn follow(&mut self, recorder: &Recorder, index: u64, outcome: &Outcome, state: &State) {
         let record = |key, stored| recorder.add(|history| history.redis.states.push(KeyState { index, key, stored }));
         // Record deletions first, since an entry can delete a key and create it again.

@@ -27,13 +27,14 @@ pub enum Setup {
     },
     /// The server belongs to a cluster of another name, which was restored from a backup.
     Restored {
-        /// True if the server joins that cluster, and false if it is the first member.
+        /// True if the server joins that cluster, and false if the server is that cluster's first
+        /// member.
         joins: bool,
     },
 }
 
 impl Setup {
-    /// Changes the settings of a member of the world's cluster to this configuration.
+    /// Takes settings meant for a member of the world's cluster, and adjusts them for this setup.
     pub(super) fn adjust(self, settings: &mut Settings) {
         let id = settings.node.id;
         if self == Self::Member {

@@ -1,4 +1,4 @@
-//! [`World`], and the state that its methods in the other files share.
+//! [`World`], and the state shared by its methods, which are spread over the other files.
 
 use std::{
     cell::RefCell,
@@ -20,8 +20,8 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Plan, Setup, client, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
 use crate::history::{Machine, Recorder, Time};
 
-/// Maximum drift of a clock within the guarantees, in parts per million. Leases allow two clocks to
-/// differ by 1 %, so each may drift by half of that.
+/// The largest clock drift under which the guarantees still hold, in parts per million. Leases
+/// allow two clocks to differ by 1 %, so each may drift by half of that.
 pub const DRIFT_ALLOWANCE_PPM: u64 = 5_000;
 
 /// A handle to one simulated cluster with its clients. Clones share the same state.
@@ -72,7 +72,8 @@ pub(super) struct ServerMachine {
     pub(super) stop: Option<oneshot::Sender<oneshot::Sender<()>>>,
     /// The error with which the server last exited, if any.
     pub(super) failure: Option<String>,
-    /// True if the disk has failed or been full since the last start, so that the server may exit.
+    /// True if the disk has failed or been full since the last start, in which case the server is
+    /// allowed to exit.
     pub(super) excused: bool,
     /// True if a record of the log is corrupt.
     pub(super) rotten: bool,
@@ -98,7 +99,7 @@ pub(super) struct Drift {
     pub(super) ppm: i64,
     /// The true time at which this rate began.
     pub(super) since: Time,
-    /// The clock's reading at that time, in nanoseconds.
+    /// The clock's reading at `since`, in nanoseconds.
     pub(super) local: u64,
 }
 
@@ -180,8 +181,8 @@ impl World {
         (1..=u32::from(self.shared.plan.clients)).collect()
     }
 
-    /// Returns true if clients on this machine may use links, our own transport, in addition to
-    /// gRPC. Two thirds of the machines do.
+    /// Returns true if clients on this machine may use links (our own transport) in addition to
+    /// gRPC. That is true for two thirds of the machines.
     #[must_use]
     pub fn has_links(&self, machine: Machine) -> bool {
         !drawn(self.shared.plan.seed, "links", machine).is_multiple_of(3)
@@ -197,7 +198,8 @@ impl World {
         &self.shared.recorder
     }
 
-    /// Subscribes to the servers' internal events, each with its time and server.
+    /// Subscribes to the servers' internal events. Each event comes with its time and its server's
+    /// id.
     #[must_use]
     pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, u64, Happening)> {
         let (sender, receiver) = mpsc::unbounded_channel();

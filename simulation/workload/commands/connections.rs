@@ -1,6 +1,6 @@
-//! Sessions that are attached to a connection, as ZooKeeper's are, and send numbered writes in
-//! groups. Groups arrive late or twice, and sessions move to other connections while groups are in
-//! flight.
+//! Workers whose sessions are attached to a connection, as ZooKeeper's sessions are. Each worker
+//! sends numbered writes in groups. A group may arrive late or twice, and a session may move to
+//! another connection while groups are in flight.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::{
     workload::worker::Worker,
 };
 
-/// The minimum TTL of these sessions. With the workload's shortest TTLs, they wouldn't outlast a
-/// connection.
+/// The minimum TTL of these sessions. With the workload's shortest TTLs, a session wouldn't live
+/// longer than one connection.
 const TTL_MS_MIN: u64 = 2_000;
 /// The pause between two attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(30);
@@ -71,7 +71,8 @@ async fn open(worker: &mut Worker) -> Option<Connected> {
     is_open.then_some(Connected { id, password, ttl_ms, connection, next: 1 })
 }
 
-/// Renews the session. Returns false if it has ended, or the outcome is unknown.
+/// Renews the session. Returns false if the session has ended, or if the renewal's outcome is
+/// unknown.
 async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     let (id, sent) = (connected.id, worker.recorder().now());
     let renewed = worker.new_direct_caller().ask(move |service| async move { service.renew_attached(id).await }).await;
@@ -82,8 +83,8 @@ async fn renewed(worker: &mut Worker, connected: &Connected) -> bool {
     lives
 }
 
-/// Moves the session to a new connection, and learns its next sequence number. Returns false if
-/// five attempts fail.
+/// Moves the session to a new connection, and learns the session's next sequence number. Returns
+/// false if five attempts fail.
 async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     for _ in 0..5 {
         let connection = worker.rng.random_range(1..=u64::MAX);
@@ -105,8 +106,9 @@ async fn attach(worker: &mut Worker, connected: &mut Connected) -> bool {
     false
 }
 
-/// Sends a group of writes, and waits for it unless the session is about to move. Sometimes a
-/// second group races the first. No protocol does that, but the state must keep their order anyway.
+/// Sends a group of writes, and waits for the replies unless the session is about to move.
+/// Sometimes sends a second group concurrently. No real protocol does that, but the state machine
+/// must apply the writes in order anyway.
 async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
     let (caller, mut groups) = (worker.new_direct_caller(), Vec::new());
     for _ in 0..if worker.chance(0.3) { 2 } else { 1 } {
@@ -117,7 +119,7 @@ async fn burst(worker: &mut Worker, connected: &mut Connected, moves: bool) {
         groups.push(tokio::spawn(group.record()));
     }
     if !moves {
-        // A task fails only if it panics, which ends the world.
+        // A task fails only if it panics, and a panic aborts the simulation anyway.
         drop(futures::future::join_all(groups).await);
     }
 }
@@ -141,14 +143,14 @@ impl Group {
             let terms = Terms::Order { session: self.first.session.0, connection: self.connection, sequence };
             calls.push(self.caller.world.recorder().call(self.me, Action::PutOn { terms, key: key.clone(), value }));
         }
-        // Calls that get no result are dropped, and so recorded as unknown.
+        // A call that gets no result is dropped, which records its outcome as unknown.
         for (call, ended) in calls.into_iter().zip(self.send(commands).await) {
             call.end(ended);
         }
     }
 
-    /// Retries the group until it gets replies. After an error, any of its writes may have taken
-    /// effect.
+    /// Retries the group until the server replies. After an error, any of the group's writes may
+    /// have taken effect.
     async fn send(&self, commands: Vec<Command>) -> Vec<Ended> {
         for attempt in 0..8 {
             let result = |reply| match reply {

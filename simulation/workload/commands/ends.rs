@@ -1,5 +1,5 @@
-//! Transactions on the expiring keys `d/…`. They set, keep, change, clear and compare expiry times
-//! ("ends").
+//! Transactions on the expiring keys `d/…`. The transactions set, keep, change, clear and compare
+//! the keys' expiry times, which the code calls "ends".
 
 use bytes::Bytes;
 use ringfence_core::{Command, Compare, Op, Put, PutEnd, Relation, Reply, SetEnd, Target, Txn};
@@ -11,7 +11,8 @@ use crate::{
 };
 
 const KEYS: usize = 3;
-/// Every transaction writes this key, so that the checker finds its entry even without an answer.
+/// Every transaction writes this key, so that the checker can find the transaction's log entry even
+/// if the client got no answer.
 const MARKER: &str = "d/marker";
 
 pub(in crate::workload) async fn expirer(mut worker: Worker) {

@@ -1,10 +1,15 @@
-//! Exercises the state's commands, including those that the public API doesn't offer. Clients call
-//! a server's service directly, as the front ends for other protocols do. Only the simulated world
-//! runs this workload.
+//! Exercises the state machine's commands, including those that the public API doesn't offer.
+//! Clients call a server's service directly, as the front ends for other protocols do. Only the
+//! simulated world runs this workload.
 //!
-//! Transactions write the keys `t/…`. Writes to `o/…` follow a connection's order, and writes to
-//! `r/…` depend on rules that change. Names below `q/` end with numbers. Transactions claim the
-//! same locks as all other workers.
+//! The keys that this workload uses:
+//!
+//! - `t/…` is written by transactions.
+//! - `o/…` is written by numbered writes that must be applied in their connection's order.
+//! - `r/…` is written while the access rules change.
+//! - `q/…` holds sequential keys, whose names end with a number.
+//!
+//! Transactions also claim the locks that all other workers use.
 
 pub(super) mod backups;
 pub(super) mod claims;
@@ -33,7 +38,7 @@ const UNAVAILABLE: &str = "unavailable";
 /// The result of a request: the answer, or else the outcome to record for the call.
 type CallResult<T> = Result<T, Ended>;
 
-/// A caller's handle to one server, with its principal and timeout.
+/// A handle for calling one server's service directly, with the caller's user name and timeout.
 #[derive(Clone)]
 struct DirectCaller {
     world: World,
@@ -92,7 +97,8 @@ impl DirectCaller {
     }
 }
 
-/// Counts a call as refused only if it certainly had no effect.
+/// Converts an error to the call's outcome. The call counts as refused only if it certainly had no
+/// effect.
 fn ended(error: &ServiceError) -> Ended {
     match error {
         ServiceError::Refused(refusal) => Ended::Refused(name(refusal)),

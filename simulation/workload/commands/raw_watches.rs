@@ -1,5 +1,5 @@
 //! Reads watch streams without our client, which would hide duplicate and outdated events. Each
-//! stream has several watches, and one may be cancelled while the others continue.
+//! stream has several watches, and one watch may be cancelled while the others continue.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -21,7 +21,7 @@ use crate::{
 /// One of the watches on a stream.
 struct Reading {
     open: OpenWatch,
-    /// The keys of the snapshot's parts that have arrived so far.
+    /// The keys received so far of a snapshot that arrives in parts.
     snapshot: Vec<Seen>,
     over: bool,
 }
@@ -80,7 +80,7 @@ fn create(worker: &mut Worker, watch_id: u64) -> (WatchCreate, OpenWatch) {
     (create, worker.recorder().watch(worker.me(), prefix, from, snapshot).wanting(wants))
 }
 
-/// Records all messages of a stream until it ends.
+/// Records all messages of a stream until the stream ends.
 async fn follow(worker: &Worker, server: u64, asked: TimedRequests, readings: &mut BTreeMap<u64, Reading>) {
     let ended = match said(worker, server, asked, readings).await {
         Ok(()) => "the stream ended".to_owned(),

@@ -39,8 +39,9 @@ fn writes_below(name: &str, prefix: &'static str, write: bool) -> AccessChange {
     )
 }
 
-/// Returns the changes that set up the rules. Each comes with the writer's new permission, or
-/// `None` if it doesn't affect that. A restarted worker repeats these changes.
+/// Returns the changes that set up the rules. Each change is paired with whether the writer may
+/// write afterwards, or with `None` if the change doesn't affect the writer's permission. A
+/// restarted worker repeats these changes.
 fn first() -> Vec<(AccessChange, Option<bool>)> {
     let all = Rights { read: true, write: true, lock: true, admin: true };
     vec![

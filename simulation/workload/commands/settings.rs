@@ -1,5 +1,5 @@
-//! Changes the state as operators and imports do. Sets the permits of semaphores, even below the
-//! number of owners, and skips revisions.
+//! A worker that changes the state as operators and imports do. It sets the number of a semaphore's
+//! permits, even to fewer than the current owners, and advances the revision.
 
 use ringfence_core::{Command, Reply};
 
@@ -9,8 +9,8 @@ use crate::{
     workload::{Sharing, ended, locks, worker::Worker},
 };
 
-/// The numbers of revisions to skip: none (the next revision), a few, as many as an import does,
-/// and a huge number.
+/// The possible numbers of revisions to skip: 0 (advance to the next revision), a few, as many as
+/// an import skips, and a huge number.
 const JUMPS: [u64; 6] = [0, 0, 1, 50, 1_000_000, 1 << 40];
 
 pub(in crate::workload) async fn operator(mut worker: Worker) {
@@ -53,7 +53,8 @@ async fn advance(worker: &mut Worker) {
     call.end(match worker.propose(Command::AdvanceRevision { to }).await {
         Ok(Reply::RevisionAdvanced { revision }) => {
             worker.saw(revision);
-            // Don't record a write, since the state may have had that revision already.
+            // Don't record this as a write: if the state had already reached that revision, the
+            // command changed nothing.
             Ended::Ok(Answer::Unchanged { revision })
         }
         Ok(other) => unexpected(other),

@@ -25,8 +25,8 @@ fn caller_as(worker: &mut Worker, principal: &'static str) -> DirectCaller {
 
 /// A worker that repeats each of its numbered writes, as if the first answer were lost.
 pub(in crate::workload) async fn repeater(mut worker: Worker) {
-    // Wait until the access rules are enforced, since a session that is opened earlier has no
-    // owner.
+    // Wait until the access rules are enforced. A session that is opened before then belongs to no
+    // user.
     worker.stop().or(worker.common.enforced.wait()).await;
     while !worker.stopped() {
         let caller = caller_as(&mut worker, WRITER);
@@ -57,8 +57,9 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let caller = caller_as(worker, WRITER);
     let renewed = caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
     let lives = renewed.is_ok_and(|ttls| ttls.iter().all(Option::is_some));
-    // A live session remembers the reply to a successful first attempt. So a denied retry proves
-    // that the write had no effect, unless the first attempt may still be in flight.
+    // If the first attempt had succeeded, the live session would have stored its reply, and the
+    // retry would have got that reply. So a denied retry proves that the write had no effect,
+    // unless the first attempt may still be in flight.
     let is_final = lives && first != Ended::Unknown && second == Ended::Refused(FORBIDDEN.to_owned());
     call.end(match (first, second) {
         (_, second) if is_final => second,
@@ -68,8 +69,8 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     lives
 }
 
-/// A worker that tries to bind keys to the repeater's session, or to number its writes with that
-/// session.
+/// A worker that tries to use the repeater's session, either to bind keys to it or to send numbered
+/// writes in it.
 pub(in crate::workload) async fn intruder(mut worker: Worker) {
     while !worker.stopped() {
         let pause = worker.time(200.0, 3_000.0);

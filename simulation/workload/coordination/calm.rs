@@ -1,5 +1,5 @@
-//! The calm period after all faults, in which callers for sets of locks and candidates with
-//! priorities must succeed.
+//! The calm period after the last fault. During this period, callers that wait for sets of locks,
+//! and candidates with priorities, must succeed.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use crate::{
     world::World,
 };
 
-/// The length of the calm period. The claims of crashed clients must expire, and the checkers'
-/// bounds must pass after that.
+/// The length of the calm period. It must be long enough for the claims of crashed clients to
+/// expire, and then for the checkers' time limits to pass.
 const CALM: Duration = Duration::from_secs(30);
 const DEADLINE: Duration = Duration::from_secs(5);
 
@@ -27,9 +27,9 @@ pub async fn calm_period(workers: &Workers) {
     workers.common.calm_over.stop();
 }
 
-/// Creates a client for the current servers, and a future that completes once all of those are
-/// retired. The client may be unable to find the cluster then, so the caller replaces it, as an
-/// operator would.
+/// Creates a client for the current servers, and a future that completes once all those servers are
+/// retired. By then the client may be unable to find the cluster, so the caller replaces the
+/// client, as an operator would.
 pub(super) fn new_client(worker: &Worker) -> (Client, impl Future<Output = ()> + use<>) {
     let (world, servers) = (worker.common.testbed.clone(), worker.common.testbed.servers());
     let client = world.client(&servers, DEADLINE).expect("the servers' addresses are valid");

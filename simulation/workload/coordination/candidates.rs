@@ -1,5 +1,5 @@
-//! Candidates with priorities. While they wait, they let better candidates go first. While they
-//! lead, they yield to better ones.
+//! Candidates with priorities. A waiting candidate lets higher-ranked candidates go first, and a
+//! leader yields to a higher-ranked candidate.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ struct Candidacy<'a> {
     yield_after: Duration,
 }
 
-/// A worker that campaigns with a priority, in elections whose other candidates may have none.
+/// A worker that campaigns with a priority, in elections whose other candidates may have no
+/// priority.
 pub(in crate::workload) async fn ranked_candidate(mut worker: Worker) {
     while !worker.stopped() {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));
@@ -41,8 +42,8 @@ pub(in crate::workload) async fn ranked_candidate(mut worker: Worker) {
     }
 }
 
-/// A worker that campaigns in [`CONTEST`]. It leaves and returns until the faults end, and then
-/// stays through the calm period.
+/// A worker that campaigns in [`CONTEST`]. Until the faults end, it repeatedly leaves the election
+/// and joins it again. Then it stays a candidate throughout the calm period.
 pub(in crate::workload) async fn contestant(mut worker: Worker, priority: u16) {
     let (stop, over) = (worker.stop(), worker.common.calm_over.clone());
     loop {
@@ -104,7 +105,8 @@ impl Candidacy<'_> {
         }
     }
 
-    /// Leads until the leadership is lost, or a successor waits. Returns true in the second case.
+    /// Leads until the leadership is lost or a successor is waiting. Returns true if a successor is
+    /// waiting.
     async fn lead<T>(
         &self,
         token: u64,

@@ -1,4 +1,5 @@
-//! A worker that takes locks with `max_hold`, and works beyond the limit or hangs.
+//! A worker that takes locks with `max_hold`, and then either works for longer than `max_hold` or
+//! hangs.
 
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use crate::{
 };
 
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long a hung holder keeps its guard after its lease has ended. It exceeds the bound within
-/// which the session must expire.
+/// How long a hung holder keeps its guard after its lease has ended. This is longer than the time
+/// within which the holder's session must expire.
 const HANGS_FOR: Duration = Duration::from_secs(4);
 
 pub(in crate::workload) async fn hung_holder(mut worker: Worker) {
@@ -53,7 +54,8 @@ async fn one_turn(worker: &mut Worker) {
     sleep(HANGS_FOR).await;
 }
 
-/// Records the guard's validity until the guard reports a loss, and returns the kind of loss.
+/// Keeps recording that the guard is valid, until the guard reports that the lock is lost. Returns
+/// the kind of loss.
 async fn work_to_the_limit(worker: &mut Worker, wanted: &Wanted, guard: &LockGuard, limit_ms: u64) -> Loss {
     let (recorder, token) = (worker.recorder().clone(), guard.token());
     let (lock, acquired) = (wanted.lock.clone(), recorder.now());

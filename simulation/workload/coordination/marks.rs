@@ -1,5 +1,5 @@
-//! The marks of sets, priorities and hold limits: rare situations that a large set of seeds must
-//! reach.
+//! Coverage marks for sets of locks, priorities and `max_hold`. Each mark names a rare situation
+//! that a large run of seeds must reach at least once.
 
 pub(super) const SET_GRANTED: &str = "set of locks was granted";
 pub(super) const SET_FAILED: &str = "set of locks was refused or given up";

@@ -1,8 +1,10 @@
-//! Workers that take sets of locks, campaign with priorities, and hang under `max_hold`.
+//! Workers that take sets of locks, campaign with priorities, or hang while holding a lock with
+//! `max_hold`.
 //!
-//! They use the same locks and elections as single claims and etcd's clients. Only in the election
-//! `p/0` do all candidates have priorities. Those candidates, and the callers that never give up a
-//! set, keep working through a calm period after all other workers have stopped.
+//! These workers share their locks and elections with the workers that take single locks and with
+//! etcd's clients. `p/0` is the only election in which every candidate has a priority. The
+//! candidates in `p/0`, and the callers that wait for a set without a timeout, keep working during
+//! a calm period after all other workers have stopped.
 
 mod calm;
 mod candidates;

@@ -1,6 +1,7 @@
-//! A worker that retries a call for a set of locks when only one of the set's claims is left. That
-//! happens if the caller's previous member has withdrawn the others. The new member must then
-//! requeue the whole set. Faults alone rarely cause this situation.
+//! A worker that retries a call for a set of locks when only one of the set's claims still exists.
+//! That happens if the member that served the first attempt has withdrawn the other claims. The
+//! member that serves the retry must then requeue the whole set. Faults alone rarely cause this
+//! situation.
 
 use bytes::Bytes;
 use ringfence_client::Session;
@@ -35,7 +36,7 @@ async fn one_turn(worker: &mut Worker, session: &Session) {
         draw(worker).into_iter().map(|wanted| Wanted { mode: Mode::Exclusive, ..wanted }).collect();
     let open = OpenSet::begin(worker, &locks, session.id());
     // Claim only the second lock in advance. Its token is then older than the first lock's, so the
-    // tokens can't be consecutive without a requeue.
+    // set's tokens are consecutive only if the member requeues the set.
     let left = Claim {
         name: locks[1].lock.clone().into(),
         session: SessionId(session.id()),
@@ -56,7 +57,7 @@ async fn one_turn(worker: &mut Worker, session: &Session) {
     open.end(&[]);
 }
 
-/// Asks a random server for the set, and returns its tokens.
+/// Asks a random server for the set, and returns the set's tokens.
 async fn acquire(worker: &mut Worker, locks: &[Wanted], session_id: u64, attempt: u64) -> Option<Vec<u64>> {
     let member = |wanted: &Wanted| LockSetMember {
         name: wanted.lock.clone().into(),

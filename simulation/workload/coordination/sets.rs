@@ -15,7 +15,7 @@ use crate::{
     },
 };
 
-/// A call for a set, recorded as a whole and as one call for each lock.
+/// A call for a set of locks. It is recorded once as a whole, and once for each lock.
 pub(super) struct OpenSet {
     set: Recorded<SetCall>,
     calls: Vec<OpenCall>,
@@ -44,8 +44,8 @@ impl OpenSet {
     }
 }
 
-/// A worker that tries for sets, waits for them or gives them up, usually several times with one
-/// session.
+/// A worker that requests sets of locks, usually several with one session. It may try only once,
+/// wait for the set, or give up waiting.
 pub(in crate::workload) async fn set_locker(mut worker: Worker) {
     while !worker.stopped() {
         let session = if worker.chance(0.7) { worker.open_session().await } else { None };
@@ -115,7 +115,7 @@ fn build(client: &Client, locks: &[Wanted]) -> Lock {
     })
 }
 
-/// Records a call's result, and holds and releases the set if it was granted.
+/// Records a call's result. If the set was granted, holds the set for a while and then releases it.
 async fn use_set(worker: &mut Worker, locks: &[Wanted], open: OpenSet, guard: Option<LockGuard>) {
     let tokens: Vec<u64> = guard.iter().flat_map(LockGuard::claims).map(|claim| claim.token).collect();
     open.end(&tokens);

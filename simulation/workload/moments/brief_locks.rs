@@ -1,4 +1,5 @@
-//! Takes a lock and releases it at once, so that a late request arrives after the release.
+//! Takes a lock and releases it at once, so that a delayed copy of the lock request arrives after
+//! the release.
 
 use std::time::Duration;
 
@@ -14,12 +15,12 @@ const LOCK: &str = "m/0";
 
 pub(super) async fn run(mut worker: Worker) {
     while worker.rests(100.0, 1_000.0).await {
-        // Use a long session, since the end of a session would remove a leftover claim and hide the
-        // bug.
+        // Use a session with a long TTL, since an expiring session would remove a leftover claim
+        // and hide the bug.
         let Some(session) = worker.open_long_session().await else { continue };
         while worker.rests(1_000.0, 4_000.0).await && session.is_valid() {
             worker.common.testbed.emit_on_leader(Happening::LockAsked);
-            // Let the fault that this event triggers begin before the request is sent.
+            // The event above can trigger a fault. Let that fault begin before the request is sent.
             tokio::time::sleep(Duration::from_millis(1)).await;
             take_and_release(&worker, &session).await;
         }

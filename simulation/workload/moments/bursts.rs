@@ -1,5 +1,5 @@
-//! Sends several puts at once, so that they share an entry. Some need more memory than the values
-//! that they replace and some less, so a full state refuses only some of them.
+//! Sends several puts at once, so that they share a log entry. Some puts make their key's value
+//! larger and others make it smaller, so a state at its memory limit refuses only some of the puts.
 
 use futures::future::join_all;
 use ringfence_probes::hooks::Happening;

@@ -1,5 +1,5 @@
-//! Renews two sessions at their common deadline, so that the renewal shares an entry with both
-//! expiries.
+//! Renews two sessions just as they are due to expire, so that one log entry holds the renewal and
+//! expires both sessions.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ pub(super) async fn run(mut worker: Worker) {
     while worker.rests(100.0, 1_000.0).await {
         let world = worker.common.testbed.clone();
         let Some(leader) = world.leader() else { continue };
-        // Aim at the deadline within a few milliseconds, since the leader's clock may drift by 2 ms
-        // in one TTL.
+        // Renew at a random time within a few milliseconds of the deadline, since the leader's
+        // clock may drift by 2 ms during one TTL.
         let after = Duration::from_micros(TTL_MS_MIN * 1_000 - 2_000 + worker.below(5_000) as u64);
         let recorder = worker.recorder().clone();
         let asked = world.ask(leader, move |service| open_and_renew(service, recorder.clone(), after));
@@ -24,8 +24,8 @@ pub(super) async fn run(mut worker: Worker) {
     }
 }
 
-/// Opens two sessions, and renews them after the time `after`. It runs on the leader's machine,
-/// since network delays would make the timing imprecise.
+/// Opens two sessions, and renews them once `after` has passed. This function runs on the leader's
+/// machine, since network delays would make the timing imprecise.
 async fn open_and_renew(service: Service, recorder: Recorder, after: Duration) -> Result<(), ServiceError> {
     let opened = Instant::now();
     let open = || service.open_session(TTL_MS_MIN, "late".to_owned(), None);

@@ -1,5 +1,6 @@
-//! Workers that cause rare moments. Most of them emit an event at that moment, which can trigger a
-//! fault from `schedule/moments.rs`. These workers exist only in the simulated world.
+//! Workers that bring about rare, short-lived situations, called "moments". Most of these workers
+//! emit an event when their moment occurs, and the event can trigger a fault from
+//! `schedule/moments.rs`. These workers exist only in the simulated world.
 
 mod brief_locks;
 mod bursts;
@@ -74,7 +75,7 @@ pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
 }
 
 impl Worker {
-    /// Pauses between two turns. Returns false once the worker must stop.
+    /// Pauses between two iterations of a worker's loop. Returns false once the worker must stop.
     async fn rests(&mut self, low_ms: f64, high_ms: f64) -> bool {
         let pause = self.time(low_ms, high_ms);
         self.stop().sleep(pause).await;

@@ -1,6 +1,6 @@
 //! Sends each numbered write to one member, waits until that member gives up, and records its
-//! answer. Our client would move to another member sooner. That would hide a member that wrongly
-//! reports that a write had no effect.
+//! answer. Our client would move to another member sooner. The test would then miss a member that
+//! wrongly answers "this write had no effect".
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Compacts to a revision in which a key was written, and then reads at exactly that revision: on
-//! members that have kept it, and on those that get it from a snapshot.
+//! Compacts the history up to a revision in which a key was written, and then reads at exactly that
+//! revision. The reads go both to members that applied the revision themselves and to members that
+//! got it from a snapshot.
 
 use ringfence_client::GetOptions;
 

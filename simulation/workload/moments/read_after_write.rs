@@ -15,7 +15,7 @@ pub(super) async fn run(mut worker: Worker) {
         worker.common.testbed.emit(follower, Happening::ReadFollowsWrite);
         let (writer, reader) = (worker.client().kv(), worker.at(follower).kv());
         let (key, value) = (worker.key(), worker.value());
-        // Delay the write, so that the leader confirms the earlier read at an index before the
+        // Delay the write, so that the leader gives the earlier read a read index that precedes the
         // write.
         let head_start = worker.time(10.0, 60.0);
         let write_then_read = async {

@@ -1,5 +1,6 @@
-//! Follows a watch slowly, so that events pile up on its member. It reads from the service itself,
-//! because the simulated transports buffer too much to exert back-pressure.
+//! Consumes a watch slowly, so that events pile up on the member that serves the watch. The worker
+//! reads from the service itself, because the simulated transports buffer too much to exert
+//! back-pressure.
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ async fn follow(service: Service, recorder: Recorder, me: ClientId, pauses: [Dur
     let Ok(mut stream) = WatchStream::open(&service, filter, Begin::Next).await else { return };
     let watch = recorder.watch(me, "", stream.watching.next_revision(), false);
     for pause in pauses {
-        // Let some events pile up first, since the event below may trigger a fault that cuts the
-        // member off.
+        // Let some watch events pile up first, since reporting `WatchHeldUp` may trigger a fault
+        // that cuts the member off.
         sleep(pause / 8).await;
         hooks::happened(Happening::WatchHeldUp);
         sleep(pause).await;

@@ -1,6 +1,7 @@
-//! Registers an instance of a service, and calls the service through a breaker.
+//! Registers an instance of a service, and calls the service through a circuit breaker.
 //!
-//! At first, the calls of one process fail. In half of the worlds, the service later fails for all.
+//! At first, only the calls made by process 1 fail. In half of the worlds, the calls made by every
+//! process fail later on.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Starts a process on every client machine, replaces those that end, and stops them all.
+//! Starts a process on every client machine, replaces each process that exits, and finally stops
+//! all processes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,12 +22,13 @@ use crate::{
 };
 
 const DEADLINE: Duration = Duration::from_secs(5);
-/// The time in which a fleet must recover after the faults. It exceeds the longest delay of a call
-/// to a service.
+/// The time in which a fleet must recover after the faults. This is longer than any call to a
+/// service can be delayed.
 const RECOVERY: Duration = Duration::from_secs(35);
 const STOP_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Returns this pattern's marks: rare situations that a large set of seeds must reach.
+/// Returns this pattern's coverage marks. Each mark names a rare situation that a large run of
+/// seeds must reach at least once.
 #[must_use]
 pub fn marks(pattern: Pattern) -> &'static [&'static str] {
     match pattern {
@@ -56,7 +58,7 @@ impl Fleet {
         Self { machines: world.clients().into_iter().map(supervisor).collect(), environment }
     }
 
-    /// Gives the fleet its time to recover, stops it, and records the keyspace.
+    /// Waits for the fleet to recover, stops the fleet, and records the keyspace.
     ///
     /// # Errors
     /// If a process doesn't stop, or the keyspace can't be read.
@@ -97,7 +99,8 @@ async fn supervise(environment: Arc<Environment>, machine: ClientId, pattern: Pa
 }
 
 /// Waits for the end of the faults, and returns true if all these servers were replaced. A process
-/// that was away meanwhile can't find the cluster, so an operator restarts it with new endpoints.
+/// that was cut off or paused during the replacement can't find the cluster, so an operator
+/// restarts it with new endpoints.
 async fn outdated(environment: &Environment, servers: Vec<u64>) -> bool {
     environment.calm.wait().await;
     !environment.world.servers().iter().any(|id| servers.contains(id))

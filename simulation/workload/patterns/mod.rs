@@ -1,8 +1,8 @@
-//! Fleets of processes that use the real patterns, one pattern in each profile.
+//! Fleets of processes that use the real patterns. Each simulation profile tests one pattern.
 //!
-//! Every client machine runs one process. Faults pause it, cut it off and kill it, and deployments
-//! replace it. Once the faults are over, the processes get no new input and have a fixed time to
-//! recover. Then they report their final state.
+//! Every client machine runs one process. Faults pause, cut off and kill the processes, and
+//! simulated deployments replace them. Once the faults are over, the processes get no new input and
+//! have a fixed time to recover. Then each process reports its final state.
 
 mod breaker;
 mod fleet;

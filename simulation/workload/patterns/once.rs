@@ -13,7 +13,8 @@ pub(super) const INTERRUPTED: &str = "run was interrupted";
 pub(super) const SKIPPED: &str = "run had succeeded before";
 
 const PERIOD_MS: u64 = 6_000;
-/// How long the record of a finished run is kept. No caller is ever later than this.
+/// How long the record of a finished run is kept. No caller ever attempts a run after that much
+/// time.
 const KEEP: Duration = Duration::from_secs(600);
 const WAIT: Duration = Duration::from_secs(5);
 
@@ -34,7 +35,7 @@ pub(super) async fn run(process: Process) {
     }
 }
 
-/// Attempts a run. Returns true if this caller or an earlier one has completed it.
+/// Attempts a run. Returns true if this caller or an earlier caller has completed the run.
 async fn call(process: &Process, run: String) -> Result<bool, Error> {
     let once = process.client.once(&run).keep(KEEP);
     let guard = process.client.lock(&run).ttl(process.ttl()).wait(WAIT).acquire().await?;
@@ -46,8 +47,8 @@ async fn call(process: &Process, run: String) -> Result<bool, Error> {
     if process.mishap(8) {
         process.client.locks().force_release(&run, guard.token()).await?;
     }
-    // The work never checks its lock. So only the comparison in the write that finishes the run
-    // prevents a second success.
+    // The work never checks whether it still holds the lock. So a second success is prevented only
+    // by the comparison in the write that finishes the run.
     process.pause(2_000).await;
     if process.mishap(5) {
         return turn.give_up().await.map(|()| false);

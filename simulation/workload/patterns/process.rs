@@ -87,7 +87,7 @@ impl Process {
     }
 
     /// Runs `work` until a deployment replaces this process, or until the time for recovery is
-    /// over. Returns true in the second case.
+    /// over. Returns true if the time for recovery is over.
     pub async fn live(&self, life_ms_max: u64, work: impl Future<Output = ()>) -> bool {
         let working = async {
             work.await;

@@ -1,8 +1,9 @@
-//! Calls under a rate limit for the whole fleet, in the rhythm that is hardest to limit.
+//! Makes calls under a rate limit that the whole fleet shares, timed so that the limit is hardest
+//! to enforce.
 //!
-//! The rate is divided into parts that move between processes. One process collects the parts, and
-//! rests until its token bucket is full. The next process takes parts from it, and rests too. Then
-//! all processes call at once.
+//! The rate is divided into shares that move between processes. First, one process calls until it
+//! has collected the shares, and then idles until its token bucket is full. Next, a second process
+//! takes shares from the first, and idles too. Finally, all processes call at once.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ const NAMES: [[&str; STEPS]; 2] = [["reserve", "charge", "ship"], ["hold", "bill
 const WITHIN: Duration = Duration::from_secs(2);
 const SHARES: u32 = 64;
 
-/// The data of a run: the token under which each step was done.
+/// The data of a run: the fencing token under which each step was done.
 type Tokens = Vec<u64>;
 
 struct Shop {
@@ -68,8 +68,8 @@ async fn start(process: &Process, saga: &Saga<Shop, Tokens>) {
     }
 }
 
-/// Retries, as an operator would, the runs that are suspected of killing their workers because so
-/// many died on them.
+/// Retries, as an operator would, the suspect runs. A run is suspect when so many workers have died
+/// while executing it that the run may be the cause.
 async fn retry_suspects(process: &Process) -> ringfence_patterns::Result<()> {
     let runs = Runs::of(&process.client, NAME)?;
     for run in runs.open().await? {

@@ -1,5 +1,5 @@
-//! A model of the services that a saga calls. They remember idempotency keys, and outlive every
-//! worker.
+//! A model of the services that a saga calls. These services remember idempotency keys, and outlive
+//! every worker.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,9 +27,9 @@ pub(super) struct Services {
 
 #[derive(Default)]
 struct Ledger {
-    /// The answer to the first call with each key: true if it was accepted.
+    /// For each idempotency key, whether the first call with that key was accepted.
     answers: BTreeMap<String, bool>,
-    /// The keys of steps whose undo has arrived.
+    /// The idempotency keys of the steps for which an undo call has arrived.
     undone: BTreeSet<String>,
 }
 
@@ -61,8 +61,9 @@ impl Ledger {
         }
         if let Some(&accepted) = self.answers.get(&call.key) {
             hit(REPEATED);
-            // Sometimes refuse a retry of an accepted call, as a service does that validates a
-            // request before it looks up the key. The last step is exempt, because it has no undo.
+            // Sometimes refuse a retry of an accepted call, like a service that validates a request
+            // before it looks up the idempotency key. The last step is exempt, because it has no
+            // undo.
             if accepted && !call.is_undo && call.step + 1 < STEPS && caller.mishap(3) {
                 hit(REFUSED_AFTER_EFFECT);
                 return false;

@@ -77,7 +77,8 @@ async fn act(process: &Process, streams: &Streams, consumers: &[Consumer]) -> Re
     process.pause(300).await;
     let numbers: Vec<u64> = (0..=process.draw(3)).map(|_| process.unique()).collect();
     let mut events: Vec<Event> = numbers.iter().map(|number| Event::new("Added", number)).collect();
-    // Append at most one poison event in a world, since each holds up the consumers for seconds.
+    // Append at most one poison event (an event that the consumers fail to process) in a world,
+    // since each blocks the consumers for seconds.
     if stream == "in-0" && matches!(expected, Expected::Version(version) if version == process.setting("poison", 6)) {
         events[0] = Event::new("Poison", numbers[0]);
         hit(POISONED);

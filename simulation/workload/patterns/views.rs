@@ -1,4 +1,5 @@
-//! Changes a prefix, compacts its history, and records the contents of a view after each change.
+//! Writes keys under a prefix, compacts their history, and records the contents of a view after
+//! each write.
 
 use ringfence_client::{KeyValue, Op, Txn};
 use ringfence_patterns::View;
@@ -8,7 +9,7 @@ use crate::history::patterns::{NAME, Note, VIEWED};
 
 pub(super) const BEHIND: &str = "view fell behind";
 
-/// Two values of this size split a snapshot into parts.
+/// Two values of this size are enough to make the server send a snapshot in several parts.
 const LARGE_BYTES: usize = 33_000;
 
 pub(super) async fn run(process: Process) {
@@ -34,13 +35,14 @@ pub(super) async fn run(process: Process) {
         }
     };
     if process.live(40_000, async { futures::future::join(writing, observing).await.0 }).await {
-        // Write once more, and wait for the view. A stuck view keeps this process from finishing,
-        // which fails the seed.
+        // Write once more, and wait for the view to show the write. A stuck view keeps this process
+        // from finishing, which fails the seed.
         write(&process, &view).await;
     }
 }
 
-/// Changes two keys in one revision, or one outside the prefix, and waits for the view.
+/// Changes either two keys in one revision, or one key outside the prefix. Then waits for the view
+/// to catch up.
 async fn write(process: &Process, view: &View<u64>) {
     let change = |group: &str| {
         let key = format!("{VIEWED}{group}{}", process.draw(4));

@@ -29,7 +29,7 @@ impl GrpcCaller {
         Ok(Endpoint::from_shared(world::endpoint(self.server)).map_err(unavailable)?.connect_lazy())
     }
 
-    /// Makes a call. If it is dropped or times out, the server learns of the cancellation.
+    /// Makes a call. If the call is dropped or times out, the server learns of the cancellation.
     pub(in crate::workload) async fn ask<Q, A, F>(
         self,
         question: Q,

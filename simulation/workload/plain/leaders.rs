@@ -1,4 +1,4 @@
-//! Leaders that change their value through etcd's API, and observers that stay with one server.
+//! Leaders that change their value through etcd's API, and observers that never switch servers.
 
 use rand::RngExt as _;
 use ringfence_etcd_proto::{
@@ -14,7 +14,8 @@ use crate::{
     workload::{elections, worker::Worker},
 };
 
-/// Changes a leader's value, by the election service or by a transaction as etcd's Go client does.
+/// Changes a leader's value, either through the election service, or with a transaction as etcd's
+/// Go client does.
 pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
     let (lock, value) = (String::from_utf8_lossy(&leader.name).into_owned(), worker.value());
     let action = Action::Proclaim { lock, token: leader.rev.unsigned_abs(), value: value.clone() };
@@ -38,7 +39,7 @@ pub(super) async fn proclaim(worker: &mut Worker, leader: LeaderKey) {
     }
 }
 
-/// A worker that observes elections. Each observation stays with one server.
+/// A worker that observes elections. Each observation uses a single server throughout.
 pub(in crate::workload) async fn listener(mut worker: Worker) {
     while !worker.stopped() {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));

@@ -1,5 +1,5 @@
-//! A session, or an etcd lease, that is managed without our client. Raw gRPC calls renew it after
-//! each third of its TTL, until it is dropped or runs out.
+//! A session, or an etcd lease, that is managed without our client. Raw gRPC calls renew the lease
+//! three times per TTL, until the lease is dropped or runs out.
 
 use std::{
     future,
@@ -39,7 +39,7 @@ impl Api {
 
 pub(super) struct Lease {
     pub(super) id: u64,
-    /// The lease's end by the client's clock, in nanoseconds.
+    /// The time at which the lease expires, in nanoseconds on the client's clock.
     until: Arc<AtomicU64>,
     renewing: tokio::task::JoinHandle<()>,
 }
@@ -55,7 +55,7 @@ impl Sent {
         Self { true_ns: testbed.recorder().now(), local_ns: hooks::local_ns() }
     }
 
-    /// Records the acknowledgement, and returns the lease's new end by the client's clock.
+    /// Records the acknowledgement, and returns the lease's new expiry time on the client's clock.
     fn answered(&self, lease: u64, ttl: Duration) -> u64 {
         hooks::renewed(lease, ttl, self.true_ns);
         self.local_ns + u64::try_from((ttl - ttl / ALLOWANCE_SHARE).as_nanos()).unwrap_or(u64::MAX)
@@ -130,7 +130,7 @@ impl GrpcCaller {
         Ok((granted.id.unsigned_abs(), Duration::from_secs(granted.ttl.unsigned_abs())))
     }
 
-    /// Renews a lease. Returns whether it is alive, or `None` if the stream ended without an
+    /// Renews a lease. Returns whether the lease is alive, or `None` if the stream ended without an
     /// answer.
     async fn keep_alive(self, id: u64) -> Result<Option<bool>, Status> {
         // Keep the request stream open, since ending it would end the response stream.

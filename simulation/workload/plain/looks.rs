@@ -63,7 +63,7 @@ async fn sessions(worker: &mut Worker) {
     }
 }
 
-/// Asks one server for its own status, or for that of all members.
+/// Asks one server for either its own status or the status of all members.
 async fn members(worker: &mut Worker) {
     let question = ClusterStatusRequest { local: worker.chance(0.5) };
     let caller = worker.new_grpc_caller();

@@ -1,6 +1,6 @@
-//! Workers that make raw ("plain") gRPC calls to etcd's API and to ours, without our client. They
-//! contend for the same locks and elections as all other workers. They exist only in the simulated
-//! world.
+//! Workers that make raw ("plain") gRPC calls to etcd's API and to ours, without our client. These
+//! workers contend for the same locks and elections as all other workers. They exist only in the
+//! simulated world.
 
 mod calls;
 mod leaders;

@@ -12,7 +12,8 @@ use tonic::Status;
 
 use super::calls::GrpcCaller;
 
-/// Distinguishes the claims of one session on one name.
+/// The suffix of this worker's claims. A suffix distinguishes claims that one session makes on the
+/// same name.
 const SUFFIX: Bytes = Bytes::from_static(b"plain");
 /// The claims' value.
 const VALUE: Bytes = Bytes::from_static(b"by plain calls");
@@ -26,7 +27,8 @@ impl GrpcCaller {
         opened.await.map(|opened| (opened.session_id, Duration::from_millis(opened.ttl_ms)))
     }
 
-    /// Renews a session. Returns whether it is alive, or `None` if the answer doesn't mention it.
+    /// Renews a session. Returns whether the session is alive, or `None` if the answer doesn't
+    /// mention the session.
     pub(super) async fn renew_once(self, session: u64) -> Result<Option<bool>, Status> {
         let question = SessionRenewRequest { session_ids: vec![session], request: 0 };
         let renewed =
@@ -72,7 +74,8 @@ impl GrpcCaller {
         token(taken.await?.claim)
     }
 
-    /// Releases a lock by its token, or else by its suffix.
+    /// Releases a lock. The claim is identified by `token` if there is one, and otherwise by its
+    /// suffix.
     pub(super) async fn release(self, name: Bytes, session_id: u64, token: Option<u64>) -> Result<(), Status> {
         let (token, suffix) = token.map_or((0, SUFFIX), |token| (token, Bytes::new()));
         let question = LockReleaseRequest { name, session_id, token, suffix };
@@ -96,8 +99,8 @@ impl GrpcCaller {
         Ok(())
     }
 
-    /// Returns the timeout to send to the server. It is a little shorter than the caller's own, so
-    /// that either can expire first.
+    /// Returns the timeout to send to the server. It is a little shorter than the caller's own
+    /// timeout, so that sometimes one timeout expires first and sometimes the other.
     fn wait_ms(self) -> u64 {
         (self.patience.as_millis() as u64 * 9 / 10).max(1)
     }

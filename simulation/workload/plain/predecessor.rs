@@ -1,4 +1,5 @@
-//! Waits for a lock as etcd's Go client does: for the deletion of the claim just before its own.
+//! Waits for a lock as etcd's Go client does: it watches for the deletion of the claim just ahead
+//! of its own in the queue.
 
 use futures::{StreamExt as _, stream};
 use ringfence_etcd_proto::{
@@ -16,7 +17,7 @@ use tonic::Status;
 
 use super::calls::GrpcCaller;
 
-/// Reads the oldest or the newest claim of a lock.
+/// Builds a request that reads the oldest or the newest claim of a lock.
 pub(super) fn end_of_queue(name: &str, order: SortOrder) -> RangeRequest {
     RangeRequest {
         key: format!("{name}/").into(),

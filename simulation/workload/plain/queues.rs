@@ -1,5 +1,6 @@
-//! Locks and elections without our client: by etcd's services, by transactions as etcd's Go package
-//! `concurrency` makes them, and by the calls of our own API.
+//! Takes locks and wins elections without our client, in three ways: through etcd's lock and
+//! election services, with transactions like those of etcd's Go package `concurrency`, and with raw
+//! calls to our own API.
 
 use std::time::Duration;
 
@@ -75,8 +76,8 @@ pub(in crate::workload) async fn contender(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(lease) = grant(&mut worker).await {
             for _ in 0..worker.below(8) + 1 {
-                // Stop using the lease if its claim may still exist. A delayed deletion would also
-                // delete the next claim, which has the same key.
+                // Stop using the lease if its last claim may still exist. A delayed deletion of
+                // that claim could delete the lease's next claim, which has the same key.
                 if worker.stopped() || !lease.is_valid() || !one_turn(&mut worker, &lease).await {
                     break;
                 }
@@ -88,8 +89,8 @@ pub(in crate::workload) async fn contender(mut worker: Worker) {
     }
 }
 
-/// A worker that waits for a lock with a very long timeout, so that a lost wake-up is noticed. Some
-/// of its leases expire while they hold the lock.
+/// A worker that waits for a lock with a very long timeout, so that a lost wake-up is noticed.
+/// Sometimes the worker lets its lease expire while it holds the lock.
 pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(lease) = grant(&mut worker).await {
@@ -98,8 +99,8 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
             {
                 let pause = worker.time(200.0, 600.0);
                 worker.stop().sleep(pause).await;
-                // Release at the leader, so that the lock passes on even while a waiter's member is
-                // cut off.
+                // Send the release to the leader, so that the next waiter is granted the lock even
+                // while a waiter's member is cut off.
                 let any = worker.new_grpc_caller();
                 let caller = GrpcCaller { server: worker.common.testbed.leader().unwrap_or(any.server), ..any };
                 if worker.stopped() || worker.chance(0.03) || !give_back(&mut worker, caller, way, &place, &lease).await
@@ -142,7 +143,7 @@ async fn revoke(worker: &mut Worker, lease: Lease) {
     }
 }
 
-/// Takes and releases a lock or a leadership. Returns false if its claim may still exist.
+/// Takes and releases a lock or a leadership. Returns false if the worker's claim may still exist.
 async fn one_turn(worker: &mut Worker, lease: &Lease) -> bool {
     let way = match WAYS[worker.below(WAYS.len())] {
         Way::Predecessor if !worker.common.testbed.plan().allows(Technique::Predecessors) => Way::Transactions,
@@ -282,7 +283,7 @@ impl GrpcCaller {
     }
 }
 
-/// Releases a claim. Returns false if it may still exist.
+/// Releases a claim. Returns false if the claim may still exist.
 async fn give_back(worker: &mut Worker, caller: GrpcCaller, way: Way, place: &Place, lease: &Lease) -> bool {
     let action = Action::Release { lock: place.name.clone(), session: lease.id, token: place.token };
     let open = worker.recorder().call(worker.me(), action);

@@ -19,7 +19,7 @@ use crate::{
 /// The errors that faults can cause. Any other error is recorded as a reply, which the checkers
 /// reject.
 const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
-/// All Redis workers rest together at the end of each period, for `REST`.
+/// All Redis workers pause together for `REST` at the end of each period of this length.
 const PERIOD: Duration = Duration::from_secs(15);
 const REST: Duration = Duration::from_secs(4);
 
@@ -39,8 +39,8 @@ impl Client {
         &self.key
     }
 
-    /// Pauses for at most `longest_ms`, and then until any common rest period has ended. Returns
-    /// false once the worker must stop.
+    /// Pauses for at most `longest_ms`, and then, if all Redis workers are resting, until that rest
+    /// is over. Returns false once the worker must stop.
     pub async fn pause(&mut self, longest_ms: f64) -> bool {
         let pause = self.worker.time(1.0, longest_ms);
         self.worker.stop().sleep(pause).await;
@@ -74,8 +74,8 @@ impl Client {
         Some(reply)
     }
 
-    /// Takes the open connection, or opens a new one. Sometimes drops a working connection, to move
-    /// to another server.
+    /// Returns the open connection, or opens a new one. Sometimes drops a working connection, to
+    /// move to another server.
     async fn connect(&mut self) -> Option<Socket> {
         if let Some(socket) = self.socket.take().filter(|_| self.worker.chance(0.95)) {
             return Some(socket);
@@ -116,7 +116,7 @@ impl Client {
     }
 }
 
-/// Sends requests, and returns the reply to their command.
+/// Sends the requests that encode one command, and returns that command's reply.
 async fn exchange(socket: &mut Socket, requests: &str, is_exec: bool) -> Option<Reply> {
     let first = socket.ask(requests).await?;
     if !is_exec || first != Reply::Text("QUEUED".to_owned()) {

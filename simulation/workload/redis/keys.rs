@@ -1,4 +1,5 @@
-//! Workers that race on one string, so that its value and its expiry change under other commands.
+//! Workers that race on one string, so that each worker's commands meet values and expiry times
+//! that other workers have just changed.
 
 use super::client::Client;
 use crate::{

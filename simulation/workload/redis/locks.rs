@@ -28,7 +28,7 @@ struct Holder {
     recipe: Recipe,
     id: String,
     ttl_ms: u64,
-    /// The end of the holder's lease, by the client's clock.
+    /// The time at which the holder's lease expires, on the client's clock.
     until_ns: u64,
     /// The number of times that the holder has entered a reentrant hash lock.
     depth: u32,
@@ -43,7 +43,8 @@ pub(in crate::workload) async fn locker(worker: Worker, recipe: Recipe) {
 }
 
 impl Holder {
-    /// Takes, holds and leaves the lock. After any failure, the holder leaves it to expire.
+    /// Takes the lock, holds it, and gives it up. After any failure, the holder lets the lock
+    /// expire.
     async fn one_turn(&mut self, client: &mut Client) -> Option<()> {
         while !self.lease(client, self.acquire()).await? {
             client.pause(400.0).await.then_some(())?;

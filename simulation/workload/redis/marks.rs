@@ -1,4 +1,5 @@
-//! The marks of Redis clients: rare situations that a large set of seeds must reach.
+//! Coverage marks for Redis clients. Each mark names a rare situation that a large run of seeds
+//! must reach at least once.
 
 pub(super) const STRING_TAKEN: &str = "Redis string lock was taken";
 pub(super) const HASH_TAKEN: &str = "Redis hash lock was taken";

@@ -1,8 +1,9 @@
 //! Clients that speak Redis' protocol to the real servers.
 //!
-//! Lockers use a string, a hash, or a sorted set with deadlines from `TIME`. Other workers race on
-//! one key, publish and subscribe. All move between servers, and rest at the same times. The log is
-//! then idle, so the state's clock falls behind true time.
+//! Some workers build locks from a string, a hash, or a sorted set with deadlines from `TIME`.
+//! Other workers race on one key, or publish and subscribe to messages. All workers move between
+//! servers, and pause at the same times. During those pauses nothing is appended to the log, so the
+//! state machine's clock falls behind true time.
 
 mod client;
 mod keys;

@@ -53,7 +53,7 @@ const TAKE_BY_TIME: &str = "
     redis.call('PEXPIREAT', KEYS[1], now + ARGV[2] + ARGV[3])
     return now";
 
-/// Encodes a command. For `Exec`, that is the queued command and `EXEC`.
+/// Encodes a command. `Exec` is encoded as two requests: the queued command, and then `EXEC`.
 pub(super) fn encode(key: &str, command: &Command) -> String {
     let eval = |script, arguments: &[&str]| request(&[&["EVAL", script, "1", key], arguments].concat());
     match command {
@@ -130,7 +130,8 @@ impl Socket {
     }
 }
 
-/// Parses one reply in RESP2, or returns `None` if it is incomplete. No value has a line break.
+/// Parses one reply in RESP2, or returns `None` if the reply is incomplete. Assumes that no value
+/// contains a line break.
 fn parse(input: &mut &str) -> Option<Reply> {
     let number = |text: &str| text.parse::<i64>().expect("a server sends valid numbers");
     Some(match line(input)?.split_at(1) {

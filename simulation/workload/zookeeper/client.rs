@@ -1,5 +1,5 @@
-//! A ZooKeeper client that records its messages. Like the Java client, it pings, leaves a silent
-//! server, and restores its watches on a new connection.
+//! A ZooKeeper client that records its messages. Like the Java client, it pings, disconnects from a
+//! server that stays silent, and restores its watches on a new connection.
 //!
 //! Methods return `None` when the connection is lost.
 
@@ -28,7 +28,7 @@ use crate::{
     world::zookeeper_address,
 };
 
-/// A node whose children are ephemeral. They are deleted only when their sessions end.
+/// A node whose children are ephemeral. The children are deleted only when their sessions end.
 pub(super) const GROUP: &str = "/group";
 const TIMEOUT_MS: u64 = 4_500;
 const PING_AFTER: Duration = Duration::from_millis(TIMEOUT_MS / 3);
@@ -42,8 +42,8 @@ pub(super) struct Session {
     last_zxid: u64,
     last_xid: i32,
     watches: BTreeSet<(WatchKind, String)>,
-    /// The previous connection. It stays open, so that its server keeps processing the requests in
-    /// flight.
+    /// The previous connection. It is kept open, so that the previous server keeps processing the
+    /// requests in flight.
     former: Option<TcpStream>,
 }
 
@@ -165,7 +165,7 @@ impl Client<'_> {
         self.socket.write(|out| *out = frames).await
     }
 
-    /// Sends a request, and waits for all replies. Returns the last one.
+    /// Sends a request, and waits for all replies. Returns the last reply.
     pub async fn call(&mut self, request: Request) -> Option<Answer> {
         self.send(vec![request]).await?;
         loop {
@@ -177,7 +177,7 @@ impl Client<'_> {
         }
     }
 
-    /// Reads messages for a time, or until one is `wanted`.
+    /// Reads messages until `time` has passed, or until `wanted` returns true for a message.
     pub async fn listen(&mut self, time: Duration, wanted: fn(&Message) -> bool) -> Option<()> {
         let start = Instant::now();
         while start.elapsed() < time {
@@ -188,8 +188,7 @@ impl Client<'_> {
         Some(())
     }
 
-    /// Waits for one reply or event, for at most `patience`. It may return sooner without a
-    /// message.
+    /// Waits for one reply or event, for at most `patience`. May return early without a message.
     async fn receive(&mut self, patience: Duration) -> Option<Option<Message>> {
         if self.socket.last_sent.elapsed() >= PING_AFTER {
             self.recorder.zookeeper_note(self.index, |connection, at| connection.pings.push(at));
@@ -236,8 +235,8 @@ impl Client<'_> {
         Some(Message::Reply { xid, zxid, answer })
     }
 
-    /// Leaves the connection. Usually the session continues; sometimes it is closed, or the client
-    /// stays away until it expires.
+    /// Leaves the connection. Usually the session continues; sometimes the client closes the
+    /// session, or stays disconnected until the session expires.
     pub async fn leave(self, worker: &mut Worker) {
         if worker.stopped() || worker.chance(0.1) {
             self.close().await;

@@ -35,7 +35,8 @@ pub(in crate::workload) async fn locker(mut worker: Worker) {
     }
 }
 
-/// Lists the queue. Then joins it, waits for the predecessor, or holds and releases the lock.
+/// Lists the queue. Depending on the result, either joins the queue, waits for the predecessor, or
+/// holds and releases the lock.
 async fn step(worker: &mut Worker, client: &mut Client<'_>, attempt: &mut Attempt) -> Option<()> {
     let create = |path, is_queued| Request::Write(vec![Change::Create { path, data: worker.value(), is_queued }]);
     let list = Request::Read { kind: ReadKind::Children, path: LOCK.to_owned(), watch: false };

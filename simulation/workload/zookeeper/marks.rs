@@ -1,4 +1,5 @@
-//! The marks of ZooKeeper clients: rare situations that a large set of seeds must reach.
+//! Coverage marks for ZooKeeper clients. Each mark names a rare situation that a large run of seeds
+//! must reach at least once.
 
 pub(super) const REPLIED: &str = "ZooKeeper request was answered";
 pub(super) const EVENT: &str = "ZooKeeper watch fired";

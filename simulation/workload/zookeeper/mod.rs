@@ -1,7 +1,8 @@
 //! Clients that speak ZooKeeper's wire protocol to the real servers.
 //!
-//! Some pipeline reads, writes and watches on a few shared nodes; others run the lock recipe. All
-//! move their sessions between servers. Native transactions sometimes delete the whole tree.
+//! Some clients send pipelined reads, writes and watch requests for a few shared nodes. Other
+//! clients run the lock recipe. All clients move their sessions between servers. Sometimes a
+//! transaction through Ringfence's own API deletes the whole tree.
 
 mod client;
 mod liveness;

@@ -45,8 +45,8 @@ fn child(worker: &mut Worker) -> String {
 fn request(worker: &mut Worker) -> Request {
     let (path, watch) = (if worker.chance(0.15) { PARENT.to_owned() } else { child(worker) }, worker.chance(0.5));
     match worker.below(200) {
-        // Persistent watches are drawn rarely, since they stay and would hide bugs of one-shot
-        // watches.
+        // Add persistent watches only rarely, since they stay active and would hide bugs in
+        // one-shot watches.
         0 => Request::AddWatch(WatchKind::Persistent, path),
         1 if watch => Request::AddWatch(WatchKind::Recursive, PARENT.to_owned()),
         1..10 => Request::Sync,

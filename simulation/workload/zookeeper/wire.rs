@@ -1,4 +1,4 @@
-//! Translates between the history's messages and those of the protocol.
+//! Translates between the history's messages and ZooKeeper's wire messages.
 
 use ringfence_zookeeper_wire::{self as wire, Create, Response, SetWatches, code, event, flags, watch_mode};
 

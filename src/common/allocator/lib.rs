@@ -6,8 +6,8 @@ pub use mimalloc::MiMalloc as Allocator;
 
 /// Returns freed memory to the operating system now. Takes a few milliseconds at most.
 ///
-/// mimalloc does this by itself only while the program keeps freeing memory. Without this call, an
-/// idle server would keep all the memory that it needed at startup.
+/// mimalloc returns memory by itself only while the program keeps freeing memory. Without this
+/// call, an idle server would keep all the memory that it needed at startup.
 pub fn give_back() {
     // SAFETY: `mi_collect` may be called at any time, by any thread.
     #[allow(unsafe_code, reason = "the allocator is written in C")]

@@ -1,11 +1,11 @@
 //! A stub that replaces the crate `base2histogram`, which openraft uses for statistics.
 //!
 //! openraft records batch sizes and timings even when its feature `runtime-stats` is off, as it is
-//! here, and nothing can read them. The real crate builds tables for all sixteen of its scales when
-//! the first histogram is created, which costs each server 24 MiB. This stub records nothing and
-//! reports 0 for every figure. It has only the API that openraft needs to compile.
+//! here. Nothing can read those statistics. The real crate builds tables for all sixteen of its
+//! scales when the first histogram is created, which costs each server 24 MiB. This stub records
+//! nothing and reports 0 for every figure. It has only the API that openraft needs to compile.
 //!
-//! Remove it once the real crate builds only the tables that are used.
+//! Remove this stub once the real crate builds only the tables that are used.
 
 use std::{fmt, marker::PhantomData};
 

@@ -4,7 +4,8 @@
 /// The size of a page's header: its number (8 bytes), its kind (2), its count of elements (2), and
 /// its count of overflow pages (4).
 pub const HEAD_BYTES: usize = 16;
-/// The size of an element, which locates a key and either its value or a child page.
+/// The size of an element: the record in a page that points to a key, and to either the key's value
+/// or a child page.
 pub const ELEMENT_BYTES: usize = 16;
 /// The size of a bucket element's value: the bucket's root page, and a counter.
 pub const BUCKET_BYTES: usize = 16;
@@ -35,13 +36,13 @@ pub struct Meta {
     pub free_pages: u64,
     /// The number of pages. The file may be longer.
     pub pages: u64,
-    /// The id of the transaction that wrote this meta page. Each write transaction takes the next
+    /// The id of the transaction that wrote this meta page. Each write transaction increments the
     /// id.
     pub transaction: u64,
 }
 
 impl Meta {
-    /// Bytes at the beginning of a page that [`Meta::read`] needs.
+    /// The number of bytes, from the start of a page, that [`Meta::read`] needs.
     pub const BYTES: usize = Self::HEAD_BYTES + SUMMED_BYTES + size_of::<u64>();
     /// The size of the page header before the meta.
     pub const HEAD_BYTES: usize = HEAD_BYTES;
@@ -65,7 +66,8 @@ impl Meta {
         self.pages.saturating_mul(self.page_bytes.into())
     }
 
-    /// Encodes the meta, from the end of the page header up to [`Meta::BYTES`].
+    /// Encodes the meta: the page's bytes from the end of the page header up to the offset
+    /// [`Meta::BYTES`].
     pub fn encoded(&self) -> Vec<u8> {
         let begins = [MAGIC, VERSION, self.page_bytes, 0].map(u32::to_le_bytes);
         let numbers = [self.root, 0, self.free_pages, self.pages, self.transaction].map(u64::to_le_bytes);

@@ -1,5 +1,5 @@
-//! Reads any bbolt database page by page. It checks everything that it reads, and an error names
-//! the damaged page.
+//! Reads any bbolt database page by page. The reader validates everything that it reads, and an
+//! error names the damaged page.
 
 use std::io::{self, Read, Seek, SeekFrom};
 
@@ -7,8 +7,8 @@ use crate::page::{BUCKET_BYTES, ELEMENT_BYTES, HEAD_BYTES, IS_BUCKET, Meta, kind
 
 /// The page sizes that bbolt supports, as powers of two: 1 KiB to 16 MiB.
 const PAGE_BITS: std::ops::RangeInclusive<u32> = 10..=24;
-/// Maximum size of a page, including its overflow pages. It fits the largest request that etcd can
-/// be configured to accept.
+/// Maximum size of a page, including its overflow pages. This is large enough for the largest
+/// request that etcd can be configured to accept.
 const RUN_BYTES_MAX: u64 = 256 << 20;
 /// Maximum height of a tree. Even with only two keys on each page, no real file needs more levels.
 const HEIGHT_MAX: usize = 48;
@@ -36,8 +36,8 @@ enum Content<'a> {
 struct Walk<'a> {
     each: &'a mut dyn FnMut(&Element<'_>) -> io::Result<()>,
     last: Vec<u8>,
-    /// The number of pages that the walk may still read. It starts at the database's page count, so
-    /// only a tree with a cycle exhausts it.
+    /// The number of pages that the walk may still read. This budget starts at the database's page
+    /// count, so only a tree with a cycle exhausts it.
     left: u64,
 }
 
@@ -100,8 +100,8 @@ impl<R: Read + Seek> Database<R> {
             _ => Ok(()),
         };
         match number64(&place, 0) {
-            // A root page of 0 means a small bucket that is stored inline: its page is part of the
-            // value.
+            // A root page of 0 means a small bucket that is stored inline: the bucket's only page
+            // is embedded in this value.
             Some(0) => {
                 let page = place.get(BUCKET_BYTES..).unwrap_or_default();
                 elements(page)

@@ -8,8 +8,8 @@ type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 const NAMES: [&str; 3] = ["a", "b", "key"];
 
-/// Generates buckets that are empty or small, have values larger than a page, or need several
-/// levels of branches.
+/// Generates a bucket's entries. The bucket may be empty, be small, have values larger than a page,
+/// or need several levels of branch pages.
 fn entries() -> impl Strategy<Value = Entries> {
     let bytes = |most| prop::collection::vec(any::<u8>(), 0..most);
     let key = prop::collection::vec(any::<u8>(), 1..200);
@@ -52,7 +52,7 @@ proptest! {
     }
 
     /// Real snapshots have a checksum that catches accidental damage, so in practice only a crafted
-    /// file reaches the reader in this state.
+    /// file reaches the reader with such damage.
     #[test]
     fn reading_a_damaged_database_never_panics(
         buckets in prop::array::uniform3(entries()),
@@ -95,7 +95,8 @@ fn the_newer_meta_page_wins_and_one_intact_page_is_enough() {
 fn a_tree_with_a_cycle_is_an_error() {
     let many: Entries = (0..1000_u16).map(|number| (number.to_be_bytes().to_vec(), vec![0; 50])).collect();
     let mut file = written(&[many, Entries::new(), Entries::new()]);
-    // The first bucket's only branch page follows its leaves. Make it its own first child.
+    // The first bucket's only branch page follows its leaves. Create a cycle by pointing that
+    // page's first child at the page itself.
     let is_branch = |number: &usize| file[number * PAGE_BYTES + 8] == 1;
     let branch = (4..file.len() / PAGE_BYTES).find(is_branch).unwrap();
     file[branch * PAGE_BYTES + 24..][..8].copy_from_slice(&(branch as u64).to_le_bytes());

@@ -1,6 +1,6 @@
 //! Plans a database, and yields its pages in file order.
 //!
-//! The first pages point to all others, so all lengths must be known before the first byte is
+//! The first pages point to all other pages, so all lengths must be known before the first byte is
 //! written. The plan takes 16 bytes for each page. Keys and values are fetched only when their page
 //! is written.
 
@@ -62,13 +62,14 @@ type Level = Vec<Place>;
 
 #[derive(Clone, Copy)]
 struct Place {
-    /// The index of the page's first element: an entry of the bucket, or a page of the level below.
+    /// The index of the page's first element. In a leaf, this indexes the bucket's entries. In a
+    /// branch, it indexes the pages of the level below.
     element: usize,
     page: u64,
 }
 
 impl Layout {
-    /// Plans a database of these buckets, which come in the order of their names. Their names must
+    /// Plans a database of these buckets, which must be sorted by name. All the names together must
     /// fit in one page. Takes time in proportion to the number of entries.
     pub fn new(buckets: Vec<(&'static str, Box<dyn Entries + Send + Sync>)>) -> Self {
         let mut pages = FIRST;
@@ -82,7 +83,7 @@ impl Layout {
     }
 
     /// The id of the transaction that writes the database. A greater [`Meta::transaction`] means
-    /// that another program has changed it since.
+    /// that another program has changed the database since.
     pub const TRANSACTION: u64 = 1;
 
     /// Yields all pages. Each item is a page together with its overflow pages.

@@ -4,10 +4,11 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// Checks an advertised address: a host name, an IPv4 address or an IPv6 address in brackets, then
 /// a colon and a port from 1 to 65535. It refuses an unspecified address such as 0.0.0.0, which
-/// others can't connect to.
+/// other machines can't connect to.
 ///
 /// # Errors
-/// A description of the problem, such as "has no port". The caller puts the address before it.
+/// A description of the problem, such as "has no port". The caller puts the address before the
+/// description.
 pub fn check(address: &str) -> Result<(), String> {
     const FORM: &str = "it must be host:port, such as node1.example.org:7601, 10.0.0.1:7601 or [fd00::1]:7601";
     let Some((host, port)) = address.rsplit_once(':') else {
@@ -49,6 +50,6 @@ fn is_host(host: &str) -> bool {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_')
     };
     let numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
-    // A name of only digits and dots must be a valid IPv4 address, unlike 10.0.0.256.
+    // A name of only digits and dots must be a valid IPv4 address, so 10.0.0.256 is refused.
     host.len() <= 253 && host.split('.').all(is_label) && (!numeric || host.parse::<Ipv4Addr>().is_ok())
 }

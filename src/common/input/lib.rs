@@ -1,13 +1,14 @@
 //! Tolerant parsing of files and values that people have saved or typed. The server and the CLI
-//! share it.
+//! share this crate.
 //!
-//! [`read`] reads a file, a pipe, a device or `-`. [`text()`] decodes its bytes as any editor may
-//! have saved them, and [`pem`] does so for certificates and keys. [`typed`] handles quotes, blanks
+//! [`read`] reads a file, a pipe, a device or `-`. [`text()`] decodes text, whichever editor has
+//! saved it, and [`pem`] does the same for certificates and keys. [`typed`] handles quotes, blanks
 //! and variables in flags and settings. [`values`] parses durations, numbers and ids. [`address`]
 //! checks `host:port`.
 //!
 //! Unambiguous input is accepted. Anything else is refused, with a message that says what to write
-//! instead. The values of keys are bytes, not text, so only [`read`] applies to them.
+//! instead. Values for the key-value store are bytes, not text, so they only go through [`read`]
+//! and are never cleaned up.
 
 use std::{
     fs::File,
@@ -25,8 +26,8 @@ pub use text::{NotText, pasted, pem, text};
 /// Reads a whole file, or standard input if the path is `-`.
 ///
 /// # Errors
-/// The system's error; or [`io::ErrorKind::FileTooLarge`] above `bytes_max`, so that an endless
-/// device can't fill the memory.
+/// The system's error; or [`io::ErrorKind::FileTooLarge`] if the input exceeds `bytes_max`, so that
+/// an endless device can't fill the memory.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     if path == Path::new("-") {
         read_all(io::stdin().lock(), bytes_max)

@@ -1,4 +1,4 @@
-//! Decodes text files: byte-order marks, line ends, and detection of binary files.
+//! Decodes text files. Handles byte-order marks and line endings, and detects binary files.
 
 use std::borrow::Cow;
 
@@ -32,7 +32,7 @@ pub enum NotText {
     Binary,
 }
 
-/// Decodes UTF-8, or UTF-16 with a byte-order mark. It removes such marks, and turns classic Mac
+/// Decodes UTF-8, or UTF-16 with a byte-order mark. Removes byte-order marks, and turns classic Mac
 /// line ends (`\r`) into `\n`.
 ///
 /// # Errors
@@ -70,8 +70,8 @@ pub fn pem(bytes: &[u8]) -> Result<Vec<u8>, NotText> {
     Ok(lines.fold(String::with_capacity(text.len()), |all, line| all + line + "\n").into_bytes())
 }
 
-/// Detects artifacts of copy and paste in an unparsable line, such as Markdown fences or
-/// typographic quotes. Returns a hint to append to the error message.
+/// Checks an unparsable line for copy-and-paste artifacts, such as Markdown fences or typographic
+/// quotes. Returns a hint to append to the error message.
 pub fn pasted(line: &str) -> Option<&'static str> {
     if line.trim_start().starts_with("```") {
         return Some("it is the fence around code in Markdown: leave such lines out");
@@ -84,7 +84,7 @@ pub fn pasted(line: &str) -> Option<&'static str> {
         .then_some("it has an unusual space character, such as a no-break space: write a plain space instead")
 }
 
-/// Removes byte-order marks, and converts marked UTF-16 to UTF-8.
+/// Removes byte-order marks, and converts UTF-16 that has such a mark to UTF-8.
 fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
     let units = |of: fn([u8; 2]) -> u16, bytes: &[u8]| {
         let (pairs, odd) = bytes.as_chunks::<2>();
@@ -98,7 +98,8 @@ fn unmarked(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
         [0xfe, 0xff, rest @ ..] => units(u16::from_be_bytes, rest),
         _ => {
             let mut rest = bytes;
-            // Strip repeatedly: a file has two marks if a program added one before the editor's.
+            // Strip repeatedly: a file has two byte-order marks if a program added its own in front
+            // of the editor's.
             while let Some(after) = rest.strip_prefix("\u{feff}".as_bytes()) {
                 rest = after;
             }

@@ -1,8 +1,8 @@
-//! Cleans values from variables, flags and settings, where no shell has removed the quotes or
-//! expanded the variables.
+//! Removes quotes and expands variables in values from the environment, flags and settings. This is
+//! needed when no shell has done so.
 //!
-//! A Docker env file keeps the quotes around a value, and a Windows editor leaves `\r` at its end.
-//! No shell expands `--data-dir=~/rf` or `data_dir = "$HOME/rf"`.
+//! A Docker env file keeps the quotes around a value, and a Windows editor leaves `\r` at the
+//! value's end. No shell expands `--data-dir=~/rf` or `data_dir = "$HOME/rf"`.
 
 use std::{ffi::OsStr, path::PathBuf};
 
@@ -42,7 +42,7 @@ pub enum Unclear {
 /// Removes the quotes and blanks around a value, and expands its variables.
 ///
 /// # Errors
-/// If it could mean several things: see [`Unclear`].
+/// If the value could mean several things: see [`Unclear`].
 pub fn value(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<String, Unclear> {
     if typed.contains(char::REPLACEMENT_CHARACTER) {
         return Err(Unclear::Encoding);
@@ -69,8 +69,8 @@ pub fn path(typed: &str, variable: impl Fn(&str) -> Option<String>) -> Result<St
     home.map(|home| home + rest).ok_or_else(|| Unclear::Variable("HOME".to_owned()))
 }
 
-/// Resolves the path of an input file: the literal name if that file exists, otherwise the cleaned
-/// and expanded one.
+/// Resolves the path of an input file. Uses `typed` literally if a file of that name exists.
+/// Otherwise cleans and expands `typed` as a path.
 ///
 /// # Errors
 /// The same as for [`value`].
@@ -108,7 +108,7 @@ fn unquoted(typed: &str) -> Result<(&str, bool), Unclear> {
     if ends == [false, false] { Ok((bare, false)) } else { Err(Unclear::Quote) }
 }
 
-/// Whether there is a variable as Windows writes it, such as `%HOME%`.
+/// Returns true if the text contains a variable in Windows syntax, such as `%HOME%`.
 fn has_percent_variable(text: &str) -> bool {
     let is_name = |part: &str| {
         part.len() > 1

@@ -2,17 +2,17 @@
 //! pass them: with blanks, with quotes, or in capitals.
 //!
 //! Unambiguous input is accepted. Otherwise the error is a sentence that names the cause, and the
-//! caller puts the option's name before it.
+//! caller puts the option's name before that sentence.
 
 use std::{ops::RangeInclusive, time::Duration};
 
-/// The longest duration. Much more would overflow an `Instant`.
+/// The longest duration. A much longer one would overflow an `Instant`.
 const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// Maximum number of hex digits in a session id.
 const HEX_DIGITS_MAX: usize = 16;
 
-/// Removes surrounding blanks, and the quotes that an environment file leaves.
+/// Removes surrounding blanks, and the quotes that remain around a value from an environment file.
 pub fn bare(text: &str) -> &str {
     let blank = |letter: char| letter.is_whitespace() || letter == '\u{feff}';
     let text = text.trim_matches(blank);
@@ -20,7 +20,8 @@ pub fn bare(text: &str) -> &str {
     inner.map_or(text, |inner| inner.trim_matches(blank))
 }
 
-/// Reads `10s`, `1m 30s`, `500ms`, `1.5h`. A bare number is seconds, as for `sleep` and `timeout`.
+/// Reads `10s`, `1m 30s`, `500ms`, `1.5h`. A bare number means seconds, as for `sleep` and
+/// `timeout`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     const FORMS: &str = "write for example 500ms, 10s, 1m30s";
     let text = bare(text);
@@ -103,7 +104,7 @@ pub fn session_id_or_none(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Reads `NAME=TOKEN`. It splits at the last `=`, so the name may contain one.
+/// Reads `NAME=TOKEN`. Splits at the last `=`, so the name itself may contain `=`.
 pub fn holds(text: &str) -> Result<(String, u64), String> {
     let form = || "write NAME=TOKEN, for example jobs/nightly=42".to_owned();
     let (name, token) = text.rsplit_once('=').ok_or_else(form)?;

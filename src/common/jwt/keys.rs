@@ -16,7 +16,8 @@ impl Key {
         self.key.family() == algorithm.family() && self.algorithm.is_none_or(|own| own == algorithm)
     }
 
-    /// Returns `None` for a key of an unknown kind, or one that may not verify signatures.
+    /// Returns `None` for a key of an unknown kind, or a key that isn't allowed to verify
+    /// signatures.
     fn from_jwk(fields: &Value) -> Option<Self> {
         let may_verify = |operations: &Value| operations.as_array().is_some_and(|all| all.contains(&"verify".into()));
         let field = |name: &str| fields.get(name).filter(|value| !value.is_null());
@@ -36,7 +37,7 @@ impl Key {
 }
 
 /// Parses a JWKS document or a PEM file. An empty document is valid: it revokes all keys. The error
-/// text is meant to be printed after the source's name.
+/// text is meant to be printed after the name of the file or URL that the keys came from.
 pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
     #[derive(Deserialize)]
     struct Document {

@@ -1,8 +1,9 @@
-//! Verifies JSON web tokens with public keys from a file or a document, for the server and the
-//! gateway.
+//! Verifies JSON web tokens for the server and the gateway. The public keys come from a file, or
+//! from a document that the caller supplies.
 //!
-//! An [`Issuer`] reads its keys again when the file changes. `keys` parses them, `signatures`
-//! checks a token's signature, and `claims` its issuer, audience, lifetime and subject.
+//! An [`Issuer`] reads its keys again when the file changes. The module `keys` parses the keys,
+//! `signatures` checks a token's signature, and `claims` checks the token's issuer, audience,
+//! lifetime and subject.
 
 #![warn(missing_docs)]
 
@@ -102,7 +103,7 @@ pub struct Verified {
 
 impl Issuer {
     /// Reads the keys from a PEM or JWKS file. Tokens must have `name` as `iss` and `audience` in
-    /// `aud`. Empty `algorithms` allow all that are supported.
+    /// `aud`. If `algorithms` is empty, all supported algorithms are allowed.
     ///
     /// # Errors
     /// An unusable file, or an unknown algorithm.
@@ -148,7 +149,8 @@ impl Issuer {
     /// Replaces the keys with those of a JWKS document or PEM text.
     ///
     /// # Errors
-    /// The problem, worded to be printed after the source's name. The previous keys stay in use.
+    /// The problem, worded to be printed after the name of the file or URL that the keys came from.
+    /// The previous keys stay in use.
     pub fn set_keys(&self, contents: &[u8]) -> Result<(), String> {
         let new = keys::parse(contents)?;
         let mut keys = self.keys.lock();
@@ -164,7 +166,7 @@ impl Issuer {
         !self.keys.lock().keys.is_empty()
     }
 
-    /// Returns why the key file is currently unusable, if it is. The previous keys stay in use
+    /// If the key file is currently unusable, returns the reason. The previous keys stay in use
     /// meanwhile.
     pub fn trouble(&self) -> Option<String> {
         self.generation();
@@ -174,7 +176,7 @@ impl Issuer {
     /// Returns the subject of a token, and its expiry in seconds since 1970.
     ///
     /// # Errors
-    /// A sentence for the token's holder that says why it is refused.
+    /// A sentence for the token's holder that says why the token is refused.
     pub fn verify(&self, token: &str) -> Result<(String, u64), Cow<'static, str>> {
         self.verify_claims(token).map(|token| (token.subject, token.expiry))
     }

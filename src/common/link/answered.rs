@@ -31,15 +31,15 @@ pub struct Rules<Incoming> {
     /// The largest message, in bytes.
     pub bytes_max: usize,
     /// Returns whether a message is a ping. The link answers a ping with an empty message, unless
-    /// it has another message to send.
+    /// another message is about to be sent anyway.
     pub is_question: fn(&Incoming) -> bool,
     /// A peer that is silent for this long counts as gone; `None` if silence is allowed.
     pub silence_max: Option<Duration>,
 }
 
 /// Serves the accepting end of a link in the current task. Passes the stream of incoming messages
-/// to `respond`, and sends the messages of the stream that it returns, until that stream ends. A
-/// peer that closes its sending side counts as disconnected.
+/// to `respond`, and sends the messages of the stream that `respond` returns, until that stream
+/// ends. A peer that closes its sending side counts as disconnected.
 ///
 /// # Errors
 /// If the connection breaks. Cancel safe: cancelling closes the connection.
@@ -82,8 +82,8 @@ impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, S
                 silence.heard = true;
             }
             match &message {
-                // Note the ping. No wake-up is needed, because `Answered` polls this stream and
-                // then checks the flag.
+                // Remember that a ping arrived. No wake-up is needed, because `Answered` checks
+                // this flag right after it polls this stream.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
                 None => return Poll::Ready(Some(Err(Status::cancelled("the other side has disconnected")))),
                 Some(_) => return Poll::Ready(message),

@@ -15,8 +15,8 @@ use crate::{
     frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
 };
 
-/// The dialling end of a link: a stream of incoming messages that also sends the outgoing ones
-/// whenever it is polled. It ends at the first error.
+/// The dialling end of a link. It is a stream of the incoming messages, and polling it also sends
+/// the outgoing messages. The stream ends at the first error.
 pub struct Carried<W, S, Sent, Incoming> {
     wire: Framed<W, Frames<Sent, Incoming>>,
     /// The outgoing messages; `None` after the last one.
@@ -25,7 +25,7 @@ pub struct Carried<W, S, Sent, Incoming> {
     closed: bool,
 }
 
-/// Sends `messages` over the connection, and returns the incoming ones.
+/// Sends `messages` over the connection, and returns a stream of the incoming messages.
 pub fn carry<W, S, Sent, Incoming>(
     wire: W,
     frames: Frames<Sent, Incoming>,

@@ -56,11 +56,12 @@ impl From<DialError> for Status {
     }
 }
 
-/// Connects to a port, and asks for a link. Returns `None` if the port doesn't support it. Cancel
-/// safe.
+/// Connects to a port, and asks for a link. Returns `None` if the port doesn't support links.
+/// Cancel safe.
 ///
 /// # Errors
-/// See [`DialError`]. It converts to an unavailable [`Status`], with this error as its source.
+/// See [`DialError`]. The error converts to a [`Status`] with the code `Unavailable`, and remains
+/// available as that status's source.
 pub async fn dial(port: &Port, kind: Kind) -> Result<Option<Box<dyn Wire>>, DialError> {
     let unreachable = |error| DialError::Unreachable { address: port.address.clone(), error };
     let reached = within(port.connect_timeout, reach(port)).await.map_err(unreachable)?;
@@ -73,7 +74,8 @@ async fn within<T>(limit: Duration, done: impl Future<Output = io::Result<T>>) -
     timeout(limit, done).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Connects to the port. Returns `None` if the TLS handshake fails, or doesn't agree on links.
+/// Connects to the port. Returns `None` if the TLS handshake fails, or doesn't negotiate the link
+/// protocol.
 async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
     #[cfg(not(madsim))]
     if let Some(tls) = &port.tls {
@@ -84,7 +86,8 @@ async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
             }
             Err(ConnectFailure::Unreachable(error)) => Err(error),
             // The handshake failed because the port doesn't support links, or because a certificate
-            // is wrong. The caller falls back to gRPC, which reports a certificate problem.
+            // is wrong. The caller falls back to gRPC, which will report the certificate problem if
+            // there is one.
             Err(_) => Ok(None),
         };
     }

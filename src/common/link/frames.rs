@@ -16,7 +16,8 @@ pub(crate) const BUFFER_BYTES: usize = 1 << 10;
 /// The codec that encodes `Sent` messages and decodes `Incoming` ones.
 pub struct Frames<Sent, Incoming> {
     bytes_max: usize,
-    /// For the planted bug that reads a message twice: whether the last message will be read again.
+    /// Used only by the planted bug that reads each message twice. True if the last message will be
+    /// read again.
     #[cfg(madsim)]
     again: bool,
     messages: PhantomData<fn(Sent) -> Incoming>,

@@ -1,13 +1,14 @@
 //! Links: connections that carry protobuf messages in our own frames, without gRPC.
 //!
-//! With gRPC, a message passes between two tasks at each end, and has its own headers and flow
-//! control. On a link, the task that has the message uses the socket itself. The messages are the
-//! same as in gRPC, and a peer without links gets them over gRPC.
+//! With gRPC, each message has its own headers and flow control, and is handed from one task to
+//! another at each end. On a link, the task that sends or receives a message uses the socket
+//! directly. The messages are the same as in gRPC, so a peer that doesn't support links gets them
+//! over gRPC.
 //!
 //! To open a link, the dialler sends a [preface] that names the link's kind, and the other side
-//! answers with one. Links share gRPC's port, since HTTP/2 begins with another byte. A port without
-//! links answers something else, or aborts the TLS handshake. After the preface come
-//! [frames](Frames).
+//! answers with its own preface. [Frames](Frames) follow. Links can share gRPC's port, because a
+//! link and an HTTP/2 connection begin with different bytes. A port that doesn't support links
+//! answers with something other than a preface, or aborts the TLS handshake.
 
 mod answered;
 mod carried;

@@ -1,5 +1,5 @@
 //! The preface that both sides of a link send first: a magic name, a version, and the link's kind.
-//! Its first byte differs from HTTP's, so both can share a port.
+//! Its first byte differs from HTTP's, so links and HTTP can share a port.
 
 use std::io;
 
@@ -15,7 +15,8 @@ const BEGINNING: u8 = b'R';
 
 const ALL: [Kind; 4] = [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches];
 
-/// The preface that older clients send for a link of calls. They never send the `members` call.
+/// The preface that older clients send to open a link of the kind `Calls`. Those clients never send
+/// the `members` call.
 const FORMER_CALLS: [u8; BYTES] = *b"RFLINK\x01C";
 
 impl Kind {
@@ -24,16 +25,17 @@ impl Kind {
         match self {
             Self::Log => *b"RFLINK\x01L",
             Self::Asks => *b"RFLINK\x01A",
-            // This preface has version 2, so that older members decline the link. If they accepted
-            // it, they would close it at the first call that they don't know.
+            // This preface has version 2, so that older members decline the link. If an older
+            // member accepted the link, the member would close it at the first call of an unknown
+            // kind.
             Self::Calls => *b"RFLINK\x02C",
             Self::Watches => *b"RFLINK\x01W",
         }
     }
 }
 
-/// Waits for a connection's first byte without consuming it, and returns whether it begins a link.
-/// Cancel safe.
+/// Waits for a connection's first byte without consuming it, and returns whether that byte is the
+/// start of a link's preface. Cancel safe.
 ///
 /// # Errors
 /// The system's error.
@@ -66,7 +68,7 @@ pub async fn ask<W: Wire>(mut wire: W, kind: Kind) -> io::Result<Option<W>> {
     Ok(Some(wire))
 }
 
-/// Accepts a link of one of these kinds on an incoming connection. For any other preface, it sends
+/// Accepts a link of one of these kinds on an incoming connection. For any other preface, sends
 /// nothing and returns `None`.
 ///
 /// # Errors

@@ -6,8 +6,8 @@ use rustix::net::sockopt;
 
 pub use tokio::net::TcpStream;
 
-/// Makes the kernel drop a connection whose peer has vanished: when data or keepalive probes stay
-/// unacknowledged for about `silence`.
+/// Makes the kernel drop a connection whose peer has vanished. The kernel assumes so when data or
+/// keepalive probes stay unacknowledged for about `silence`.
 ///
 /// # Errors
 /// The system's error.

@@ -139,7 +139,8 @@ async fn dialling_a_silent_port_times_out() {
     assert!(matches!(silent, DialError::Broken { .. }), "{silent}");
 }
 
-/// Starts a link's accepting end, which echoes the numbers that it gets. Returns the other end.
+/// Starts a link's accepting end, which echoes the numbers that it receives. Returns the dialling
+/// end.
 fn answering(silence_max: Duration) -> (Framed<DuplexStream, Replies>, JoinHandle<Result<(), tonic::Status>>) {
     let (here, there) = duplex(16);
     let rules = Rules {

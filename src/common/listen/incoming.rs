@@ -1,7 +1,8 @@
-//! Accepts connections on any port. It counts them, turns Nagle's algorithm off, does the TLS
-//! handshake if the port has TLS, and limits the wait for the first byte.
+//! Accepts connections on any port. Also counts the open connections, turns Nagle's algorithm off,
+//! does the TLS handshake if the port has TLS, and limits the wait for the first byte.
 //!
-//! Handshakes run concurrently, and don't block accepting. They count as open connections.
+//! Handshakes run concurrently, and don't keep the port from accepting. A connection counts as open
+//! even during its handshake.
 
 use std::{
     future::poll_fn,
@@ -44,8 +45,8 @@ pub struct Incoming {
     rest: Option<Pin<Box<Sleep>>>,
     tls: Option<Acceptor>,
     sorted: bool,
-    /// Connections that are still in their handshake, or have sent nothing yet. A failed one yields
-    /// `None`. Dropping this value closes them.
+    /// Connections that are still in their handshake, or have sent nothing yet. A failed handshake
+    /// yields `None`. Dropping this value closes these connections.
     handshakes: JoinSet<Option<Connection>>,
     /// The task that reloads the certificates, until this value is dropped.
     reloader: JoinSet<()>,
@@ -97,7 +98,7 @@ impl Incoming {
         self
     }
 
-    /// Makes the port distinguish [links](Connection::is_link) from HTTP. It then yields a
+    /// Makes the port distinguish [links](Connection::is_link) from HTTP. The port then yields a
     /// connection only after the connection's first byte or TLS handshake.
     #[must_use]
     pub fn sorted(self) -> Self {
@@ -172,7 +173,7 @@ fn asks_for_link(accepted: &Accepted) -> bool {
     accepted.get_ref().1.alpn_protocol() == Some(ringfence_link::PROTOCOL)
 }
 
-/// Counts one open connection until it is dropped.
+/// Counts one connection as open until this guard is dropped.
 struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
@@ -204,7 +205,8 @@ macro_rules! on_wire {
     };
 }
 
-/// The name in the client's certificate. Each request of the connection carries it as an extension.
+/// The name in the client's certificate. Each request on the connection carries this name as an
+/// extension.
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
@@ -233,7 +235,7 @@ impl LastHeard {
 pub struct Connection {
     wire: Wire,
     is_link: bool,
-    /// The timeout for the first byte; `None` once it has arrived.
+    /// The timeout for the first byte; `None` once that byte has arrived.
     silence: Option<Pin<Box<Sleep>>>,
     /// Bytes that were read ahead to detect the protocol. The next read returns them first.
     ahead: Vec<u8>,
@@ -285,7 +287,7 @@ impl Connection {
         }
     }
 
-    /// Returns the name in the client's certificate, if it presented one.
+    /// Returns the name in the client's certificate, if the client presented a certificate.
     pub fn certificate_name(&self) -> Option<CertificateName> {
         let Wire::Tls(stream) = &self.wire else { return None };
         let certificate = stream.get_ref().1.peer_certificates()?.first()?;
@@ -360,10 +362,12 @@ impl AsyncWrite for Connection {
         on_wire!(self, stream => Pin::new(stream).poll_write_vectored(context, slices))
     }
 
-    /// A link writes from one buffer, for which a plain write is cheaper.
+    /// Returns false for a link, because a link writes from a single buffer, and a plain write is
+    /// cheaper for that.
     ///
-    /// `h2` asks before its first write. If the answer is no, it copies responses of up to 1 KiB
-    /// next to their trailers, and sends both in one write.
+    /// Also returns false before the connection's first write, because `h2` calls this method
+    /// before it writes anything. Told that vectored writes aren't supported, `h2` copies each
+    /// response of up to 1 KiB into one buffer with its trailers, and sends both in one write.
     fn is_write_vectored(&self) -> bool {
         let can = match &self.wire {
             Wire::Plain(stream) => stream.is_write_vectored(),

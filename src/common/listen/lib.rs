@@ -1,8 +1,8 @@
 //! Listens on ports, handles TLS, and detects each connection's protocol.
 //!
-//! [`Incoming`] yields a port's connections, up to a limit. [`http`] serves those of the client
-//! port, so that busy ones don't delay the others. The protocol crates handle the requests, and the
-//! raft crate handles the peer port's.
+//! [`Incoming`] yields a port's connections, up to a limit. [`http`] serves the client port's
+//! connections in turns, so that busy connections don't delay quiet ones. The protocol crates
+//! handle the requests on the client port, and the raft crate handles those on the peer port.
 
 #[cfg(madsim)]
 pub mod attended;

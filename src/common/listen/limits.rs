@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
-/// Maximum size of a gRPC message. The largest request that the state machine accepts fits,
-/// including protobuf overhead. A larger message is refused from its length prefix, before it is
+/// Maximum size of a gRPC message. This leaves room for the largest request that the state machine
+/// accepts, plus protobuf overhead. A larger message is refused as soon as its length prefix is
 /// read.
 pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of calls that a connection polls, or a pipeline starts, before it yields to other
-/// connections. It is small enough that ten busy connections delay another by only milliseconds,
-/// and large enough to batch their writes.
+/// connections. It is small enough that ten busy connections delay another connection by only
+/// milliseconds, and large enough that each connection can batch its writes.
 pub const CALLS_PER_TURN: usize = 64;
 
-/// Maximum number of open connections. A client has two: one for gRPC, which takes about 30 KiB
-/// when idle, and a link, which takes 10 KiB. So the maximum needs about 650 MiB. Further
-/// connections are closed at once, to protect the open ones.
+/// Maximum number of open connections. Each client opens two: a gRPC connection, which takes about
+/// 30 KiB when idle, and a link, which takes 10 KiB. So this many connections need about 650 MiB.
+/// Further connections are closed at once, to protect the open ones.
 pub const CONNECTIONS_MAX: usize = 32_768;
 
 /// The number of file descriptors reserved for the log, snapshots and peers, and so unavailable for
@@ -24,9 +24,9 @@ pub const FILES_RESERVED: usize = 256;
 /// Maximum number of concurrent calls on one connection or link. Further calls wait.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2048;
 
-/// Maximum number of long-lived calls on one connection: streams, and waits for a lock. More are
-/// refused. They have a limit of their own, because otherwise a client that waits for many locks
-/// would have no capacity left to release any.
+/// Maximum number of long-lived calls on one connection: streams, and waits for a lock. Further
+/// long-lived calls are refused. These calls have their own limit. Otherwise a client that waits
+/// for many locks would use up its calls, and couldn't release the locks that it holds.
 pub const LASTING_CALLS_MAX: usize = 32_768;
 
 /// Maximum number of open requests on an HTTP/2 connection, including those queued behind the limit
@@ -47,10 +47,11 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a client's answer to a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Maximum number of streams that a client may reset before the server has accepted them. One more
-/// closes the connection, as a defence against the rapid reset attack. Honest clients reach the
-/// usual limit of 20: when the server stalls briefly, all calls with short deadlines end together.
-/// That must not break the watches and writes on the same connection.
+/// Maximum number of streams that a client may reset before the server has accepted them. Beyond
+/// this number, the server closes the connection, as a defence against the rapid reset attack. The
+/// usual limit of 20 is too low for honest clients: when the server stalls briefly, all calls with
+/// short deadlines are reset at once. Closing the connection then would break its watches and
+/// writes.
 pub const PENDING_RESETS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 
 /// Maximum size of a call's headers, in bytes. 16 KiB is the usual limit.
@@ -60,8 +61,8 @@ pub const HEADER_BYTES_MAX: u32 = 16 << 10;
 pub const HEADERS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long an HTTP/1.1 connection may idle between requests. It must exceed the idle timeout of
-/// load balancers, or they may send a request on a connection that we are closing. By default,
-/// Amazon's time out after one minute, and Google's after ten.
+/// load balancers, or they may send a request on a connection that we are closing. The default idle
+/// timeout is one minute for Amazon's load balancers, and ten minutes for Google's.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 
 /// The size of an HTTP/1.1 connection's read and write buffers, which also limits a request's
@@ -69,7 +70,7 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(620);
 pub const HTTP1_BUFFER_BYTES: usize = 64 << 10;
 
 /// The flow-control window of one stream: the bytes that a client may send before the server has
-/// read them. It fits one whole message.
+/// read them. The window is large enough for one whole message.
 pub const STREAM_WINDOW_BYTES: u32 = MESSAGE_BYTES_MAX as u32;
 
 /// The flow-control window of a whole connection, shared by all its streams.

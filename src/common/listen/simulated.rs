@@ -26,8 +26,8 @@ impl Incoming {
         TcpListener::bind(address).await.map(Self)
     }
 
-    /// Accepts and serves connections until `closing`, and returns when the open ones have ended.
-    /// Dropping the future cuts them off.
+    /// Accepts and serves connections until `closing` is raised, and returns when the open
+    /// connections have ended. Dropping the future closes them at once.
     pub async fn serve<F: Future<Output = ()>>(self, serve: impl Fn(Connection, Stopping) -> F, closing: Stopping) {
         let mut connections = FuturesUnordered::new();
         loop {

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 /// The files of one port's TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// This member's certificate, PEM, with the intermediate ones after it.
+    /// The PEM file with this member's certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
     /// The certificate's private key, in PEM.
     pub key: PathBuf,
-    /// The PEM file with the CAs that must have signed callers' certificates. If `None`, callers
+    /// The PEM file with the CAs that are trusted to sign callers' certificates. If `None`, callers
     /// need no certificate.
     pub ca: Option<PathBuf>,
 }

@@ -1,7 +1,7 @@
-//! The commit of the running program.
+//! The git commit that the running program was built from.
 //!
-//! The program sets it at startup. If this library had it compiled in, cargo would rebuild the
-//! whole server after each commit.
+//! The program sets the commit at startup. If the commit were compiled into this library, cargo
+//! would rebuild the whole server after each commit.
 
 use std::sync::OnceLock;
 

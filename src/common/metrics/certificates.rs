@@ -36,7 +36,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Returns the seconds until the certificate expires; negative once it has.
+    /// Returns the seconds until the certificate expires; negative once it has expired.
     pub fn left_s(&self) -> i64 {
         let now_s = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
         let [ends_s, now_s] = [self.ends_s, now_s].map(|time| i64::try_from(time).unwrap_or(i64::MAX));

@@ -18,7 +18,7 @@ const MILLI: u64 = 1000 * MICRO;
 const SECOND: u64 = 1000 * MILLI;
 
 impl Bounds {
-    /// For latencies: recorded in nanoseconds, exported in seconds.
+    /// Bounds for latencies, which are recorded in nanoseconds and exported in seconds.
     pub const LATENCY: Self = Self {
         limits: &[
             100 * MICRO,
@@ -87,7 +87,8 @@ impl Histogram {
         self.add(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
     }
 
-    /// Returns each bucket's upper bound in the exported unit, with the count of values up to it.
+    /// Returns each bucket's upper bound in the exported unit, with the count of values up to that
+    /// bound.
     pub fn cumulated(&self) -> impl Iterator<Item = (f64, u64)> + use<> {
         let metric = self.metric();
         let histogram = metric.get_histogram();

@@ -1,11 +1,12 @@
 //! A server's metrics, for Prometheus.
 //!
 //! Each instrument is a `static` that the measured code updates, with a few atomics and no lock.
-//! [`write()`] exports them all. Figures that other parts already keep, such as indexes and key
-//! counts, are read at scrape time instead.
+//! [`write()`] exports them all. Figures that other parts of the server already keep, such as
+//! indexes and key counts, are read at scrape time instead.
 //!
-//! Label values are bounded, since each value creates a time series that never goes away:
-//! [`Table`]s have a fixed number of rows. Names of locks, keys and principals are never labels.
+//! The number of label values is bounded, since each value creates a time series that never goes
+//! away: [`Table`]s have a fixed number of rows. Names of locks, keys and principals are never
+//! labels.
 
 pub mod build_info;
 mod certificates;
@@ -58,7 +59,7 @@ pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
 
 /// Spans that a collector accepted.
 pub static SPANS_SENT: Counter = Counter::new();
-/// Spans dropped because the collector didn't accept them, or there were too many.
+/// Spans dropped because the collector didn't accept them, or because there were too many spans.
 pub static SPANS_DROPPED: Counter = Counter::new();
 
 static REFUSALS: Table<Counter> = Table::new();

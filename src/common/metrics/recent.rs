@@ -1,4 +1,5 @@
-//! Durations of recent operations on the log, each keyed by the index of its last entry.
+//! Durations of recent operations on the log, each keyed by the index of the last log entry that
+//! the operation covered.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},

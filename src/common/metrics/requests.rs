@@ -11,8 +11,8 @@ pub enum Outcome {
     Ok,
     /// The request is invalid, or the state or the access rules don't allow it.
     Refused,
-    /// The member couldn't serve the request: it has no leader, is overloaded, or doesn't know the
-    /// outcome.
+    /// The member couldn't serve the request: the member has no leader, is overloaded, or doesn't
+    /// know the outcome.
     Failed,
     /// The client's deadline passed.
     Timeout,
@@ -148,8 +148,8 @@ const WRITES: [(&Requests, &[&str]); 6] = [
     (&REDIS, &["set", "setnx", "del", "unlink", "expire", "pexpire", "exec", "eval", "evalsha"]),
 ];
 
-/// Counts the writes that failed, timed out or were abandoned by their client, for example without
-/// a leader or a majority, or under overload.
+/// Counts the writes that failed, timed out or were abandoned by their client. Typical causes are
+/// overload, and the lack of a leader or a majority.
 pub fn writes_failed() -> u64 {
     let methods = WRITES.iter().flat_map(|(protocol, methods)| methods.iter().filter_map(|method| protocol.of(method)));
     let failed = [Outcome::Failed, Outcome::Timeout, Outcome::Cancelled];

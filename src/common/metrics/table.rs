@@ -1,15 +1,15 @@
-//! A family of instruments, one for each value of a label.
+//! A family of instruments (counters, gauges or histograms), one for each value of a label.
 
 use std::sync::OnceLock;
 
 /// Maximum number of rows. It exceeds the number of methods of any protocol, and the number of
 /// refusal reasons.
 const ROWS_MAX: usize = 128;
-/// The name of the last row, which collects the overflow.
+/// The name of the last row, which is shared by all names that get no row of their own.
 const OTHERS: &str = "other";
 
-/// Instruments by name. A name gets a row at its first use, and keeps it. Once the table is full,
-/// further names share the last row.
+/// Instruments, looked up by name. Each name gets a permanent row when it is first used. Once the
+/// table is full, further names share the last row.
 #[derive(Debug)]
 pub struct Table<T> {
     rows: [OnceLock<(String, T)>; ROWS_MAX],

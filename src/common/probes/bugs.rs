@@ -1,17 +1,17 @@
-//! Switches for planted mistakes. Each is one small change to our sources, of a kind that real
-//! systems have shipped.
+//! Switches for planted bugs, which test the simulation itself. Each planted bug is one small
+//! change to our sources, of a kind that real systems have shipped.
 
 use std::cell::Cell;
 
 /// Generates the enum, its list and its names.
 macro_rules! bank {
     ($($(#[$doc:meta])* $bug:ident = $name:literal,)*) => {
-        /// A planted mistake.
+        /// A planted bug.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Bug { $($(#[$doc])* $bug,)* }
 
         impl Bug {
-            /// All mistakes.
+            /// All planted bugs.
             pub const ALL: &[Bug] = &[$(Bug::$bug,)*];
 
             /// Returns the name that `--bug` accepts.
@@ -32,16 +32,16 @@ bank! {
     SyncErrorIgnored = "sync-error-ignored",
     /// A node that believes it is the leader serves linearizable reads without asking a quorum.
     LocalReadOnFormerLeader = "local-read-on-former-leader",
-    /// A new leader starts sessions' deadlines from an older clock.
+    /// A new leader counts sessions' deadlines from an outdated reading of the clock.
     LeaseNotCarriedOver = "lease-not-carried-over",
     /// Each replica expires sessions by its own clock.
     ExpiryByFollowersClock = "expiry-by-followers-clock",
-    /// The client counts its lease from the renewal's response, instead of from sending the
-    /// request.
+    /// The client counts its lease from when it receives a renewal's response, instead of from when
+    /// it sent the request.
     RenewalFromReceipt = "renewal-from-receipt",
     /// A snapshot omits the revision counter, from which fencing tokens come.
     TokenResetBySnapshot = "token-reset-by-snapshot",
-    /// A snapshot forgets the queues.
+    /// A snapshot omits the lock queues.
     QueueMissingInSnapshot = "queue-missing-in-snapshot",
     /// A snapshot omits the replies that were cached for retries.
     RetriesMissingInSnapshot = "retries-missing-in-snapshot",
@@ -53,7 +53,7 @@ bank! {
     WatchResumesEarly = "watch-resumes-early",
     /// A watch delivers an event before its entry is committed.
     UncommittedEvent = "uncommitted-event",
-    /// A watch reports progress past events that it hasn't sent yet.
+    /// A watch reports that it has reached a revision before it has sent that revision's events.
     ProgressAhead = "progress-ahead",
     /// The last entry of a snapshot is applied once more after a restart.
     AppliedTwiceAfterRestart = "applied-twice-after-restart",
@@ -65,7 +65,7 @@ bank! {
     VoterSwappedInOneStep = "voter-swapped-in-one-step",
     /// The result of applying an entry depends on the order of a hash map.
     HashMapOrder = "hash-map-order",
-    /// A late release by an expired owner releases the lock's next owner.
+    /// When an expired owner sends a late release, the lock is taken from its next owner.
     ReleaseFreesSuccessor = "release-frees-successor",
     /// A waiter that gave up stays in the queue.
     CancelledWaiterStays = "cancelled-waiter-stays",
@@ -79,11 +79,12 @@ bank! {
     ReaderOvertakesWriter = "reader-overtakes-writer",
     /// On a link, the response to a cancelled call is delivered to another call.
     ReplyToAnotherCall = "reply-to-another-call",
-    /// After a link breaks, the client treats its sent calls as unsent, and repeats them.
+    /// After a link breaks, the client assumes that its calls in flight were never sent, and
+    /// repeats them.
     RepeatedAfterBreak = "repeated-after-break",
-    /// When a member announces that it is closing, the client repeats its open calls at once.
+    /// When a member announces that it is shutting down, the client repeats its open calls at once.
     LeftWhenClosing = "left-when-closing",
-    /// A link reads a message twice if only a part of the next one has arrived.
+    /// A link reads a message twice if only a part of the next message has arrived.
     FrameReadTwice = "frame-read-twice",
     /// The leader raises the feature level although a member hasn't reported which level it
     /// supports.
@@ -98,15 +99,15 @@ bank! {
     DeletedClaimHasNoHeir = "deleted-claim-has-no-heir",
     /// Raising a semaphore's permits grants nothing to its waiters.
     PermitsGrantNobody = "permits-grant-nobody",
-    /// A snapshot forgets the permits that were set.
+    /// A snapshot omits the numbers of permits that were set on semaphores.
     PermitsMissingInSnapshot = "permits-missing-in-snapshot",
     /// The state doesn't check the access rules again when it applies a write.
     RulesNotLookedAtAgain = "rules-not-looked-at-again",
-    /// A connection's write is applied although its previous write is missing.
+    /// A connection's write is applied although the connection's previous write hasn't arrived.
     WriteOvertakesPredecessor = "write-overtakes-predecessor",
     /// A session's former connection can still write after the session has moved.
     FormerConnectionWrites = "former-connection-writes",
-    /// A snapshot forgets the counter for sequential names.
+    /// A snapshot omits the counter for sequential names.
     NamesResetBySnapshot = "names-reset-by-snapshot",
     /// The client doesn't see that its lock was released by force.
     ForcedReleaseUnseen = "forced-release-unseen",
@@ -114,19 +115,20 @@ bank! {
     ChangeSentTwice = "change-sent-twice",
     /// A member takes a backup from its local state without catching up.
     BackupOfTheStale = "backup-of-the-stale",
-    /// A watch that excludes deletions receives them.
+    /// A watch receives deletions although it asked to exclude them.
     DeletionsForAll = "deletions-for-all",
     /// A page of the list of locks starts with the last lock of the previous page.
     PageBeginsWithLast = "page-begins-with-last",
     /// A path is listed once for each key below it.
     PathListedTwice = "path-listed-twice",
-    /// A founding member with an empty disk bootstraps the cluster without asking the others.
+    /// A founding member with an empty disk bootstraps the cluster without asking the other
+    /// founding members.
     BlankFounds = "blank-founds",
     /// A member with an empty disk votes and acknowledges entries before it has caught up.
     BlankVotes = "blank-votes",
     /// A member that lost its disk votes again after installing a snapshot from before the loss.
     ReadmittedWithoutBarrier = "readmitted-without-barrier",
-    /// A process works on a shard before the cluster has granted it the shard's lock.
+    /// A process works on a shard before the cluster has granted the shard's lock to that process.
     ShareBeforeGrant = "share-before-grant",
     /// A saga's worker records a run's progress without proving that it still owns the shard.
     RunWithoutGuard = "run-without-guard",
@@ -137,7 +139,7 @@ bank! {
     /// A stream's consumer commits its writes and its new position in two transactions instead of
     /// one.
     PlaceApart = "place-apart",
-    /// A client's cached view exposes a new snapshot before it has loaded all of it.
+    /// A client's cached view exposes a new snapshot that is only partly loaded.
     ViewHalfNew = "view-half-new",
     /// One process's failures open the circuit breaker for the whole fleet.
     OneVoteOpens = "one-vote-opens",
@@ -149,17 +151,18 @@ bank! {
     ZkGroupReversed = "zk-group-reversed",
     /// A write overtakes a waiting read of the same node.
     ZkWriteOvertakesRead = "zk-write-overtakes-read",
-    /// A ZooKeeper reply carries its own revision as zxid, even if a newer zxid was already sent.
+    /// A ZooKeeper reply uses its own revision as its zxid, even if the connection has already been
+    /// sent a newer zxid.
     ZkOwnZxid = "zk-own-zxid",
     /// The ZooKeeper server sends a write's reply before the write's watch events.
     ZkReplyBeforeEvent = "zk-reply-before-event",
-    /// A one-shot watch stays after it has fired.
+    /// A one-shot watch stays active after it has fired.
     ZkWatchStays = "zk-watch-stays",
     /// The ZooKeeper server restores watches without comparing zxids, so it misses changes.
     ZkMissedChangeIgnored = "zk-missed-change-ignored",
     /// Each connection numbers its sequential nodes itself.
     ZkLocalSequence = "zk-local-sequence",
-    /// A query for the claim ahead of the caller's sees only waiters, and misses the owner.
+    /// A query for the claim ahead of the caller's claim sees only waiters, and misses the owner.
     PredecessorMissed = "predecessor-missed",
     /// A put that changes an election leader's value doesn't notify the observers.
     PutProclaimsUnseen = "put-proclaims-unseen",
@@ -172,9 +175,9 @@ bank! {
     RefusalsMisplaced = "refusals-misplaced",
     /// The marker that a run-once job has finished is deleted together with its caller's session.
     OnceMarkNotKept = "once-mark-not-kept",
-    /// A snapshot drops the events that a watch hasn't delivered yet.
+    /// Installing a snapshot drops the events that a watch hasn't delivered yet.
     SnapshotDropsEvents = "snapshot-drops-events",
-    /// A snapshot that contains a grant doesn't wake the waiter.
+    /// Installing a snapshot that contains a grant doesn't wake the waiter.
     SnapshotWakesNobody = "snapshot-wakes-nobody",
     /// When a watch stream breaks within a revision that is sent in parts, the client keeps the
     /// parts that it has received.
@@ -187,17 +190,18 @@ bank! {
     LostAnswerForgotten = "lost-answer-forgotten",
     /// A leader that regains its majority ignores the timestamps of its pending entries.
     ClockSetBack = "clock-set-back",
-    /// A read reuses a leadership confirmation from before the read began.
+    /// A read reuses a leadership confirmation that was requested before the read began.
     ReadJoinsRound = "read-joins-round",
     /// The client doesn't withdraw a lock request that reaches the cluster after the client has
     /// released the lock.
     LateClaimStays = "late-claim-stays",
-    /// A read at the oldest revision that is kept is refused as compacted.
+    /// A read at the oldest retained revision is refused as compacted.
     OldestRevisionRefused = "oldest-revision-refused",
     /// After loading a snapshot, a read at the oldest retained revision returns the next revision's
     /// data.
     OldestVersionMissing = "oldest-version-missing",
-    /// When two sessions are renewed exactly at their deadline, the second one counts as alive.
+    /// When two sessions are renewed exactly at their deadline, the second session wrongly counts
+    /// as alive.
     ExpiredSessionRenewed = "expired-session-renewed",
     /// A grant that follows from an expiry doesn't wake the waiter.
     ExpiryWakesNobody = "expiry-wakes-nobody",
@@ -205,36 +209,39 @@ bank! {
     RestoreKeepsWaiters = "restore-keeps-waiters",
     /// A restore from a backup continues at the backup's revision, instead of jumping ahead.
     RestoreWithoutJump = "restore-without-jump",
-    /// A restore doesn't give sessions their whole TTL.
+    /// A restore keeps the sessions' old deadlines, instead of giving each session its whole TTL.
     RestoreKeepsDeadlines = "restore-keeps-deadlines",
     /// The client reports a plain put as refused, although an earlier attempt may have been
     /// applied.
     LastRefusalCounts = "last-refusal-counts",
-    /// The client reports that the session is lost, although an earlier attempt may have been
-    /// applied.
+    /// The client reports that a write failed because its session is lost, although an earlier
+    /// attempt may have been applied.
     LostSessionCounts = "lost-session-counts",
     /// A member that has lost its log still takes part in Raft, because it has a snapshot.
     SnapshotProvesMembership = "snapshot-proves-membership",
     /// A member accepts the messages of another cluster of the same name.
     InstanceNotCompared = "instance-not-compared",
     /// A founding member with an empty disk bootstraps a cluster, although a leader has contacted
-    /// it.
+    /// that member.
     CalledFounderFounds = "called-founder-founds",
     /// Members don't compare their state hashes.
     HashesNotCompared = "hashes-not-compared",
-    /// A Redis command reads the state's clock without waiting for a new entry.
+    /// A Redis command reads the state's clock without waiting for a new entry to bring that clock
+    /// up to date.
     RedisOldClock = "redis-old-clock",
     /// A Redis command's transaction doesn't compare the expiry times of its keys.
     RedisEndNotCompared = "redis-end-not-compared",
-    /// A `SET` with another value keeps the key's creation revision, which is its token.
+    /// A `SET` that changes a key's value keeps the key's creation revision, which serves as the
+    /// fencing token.
     RedisTokenKept = "redis-token-kept",
-    /// A member answers a Redis command that changes nothing without catching up.
+    /// A member answers a Redis command from its local state without catching up, if the command
+    /// changes nothing.
     RedisStaleRead = "redis-stale-read",
     /// A member proposes the claims of a lock set in two log entries instead of one.
     SetInTwoEntries = "set-in-two-entries",
     /// A member keeps a lock set whose tokens aren't consecutive.
     SetTokensUnchecked = "set-tokens-unchecked",
-    /// A member reports a lock set as granted after it has tried to requeue the set, with an
+    /// A member reports a lock set as granted although its attempt to requeue the set had an
     /// unknown outcome.
     GrantAfterUnknownRequeue = "grant-after-unknown-requeue",
 }
@@ -243,15 +250,15 @@ thread_local! {
     static SWITCHED_ON: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-/// Returns true if this mistake is enabled on this thread.
+/// Returns true if this planted bug is enabled on this thread.
 #[must_use]
 pub fn on(bug: Bug) -> bool {
     SWITCHED_ON.get() == Some(bug)
 }
 
-/// Plants a mistake in one line: `plant!(Name => return Ok(()))` runs the code after the arrow
-/// while that [`Bug`] is enabled, and `plant!(Name if condition => …)` adds a condition.
-/// `plant!(Name)` is true while the mistake is enabled.
+/// Plants a bug in one line: `plant!(Name => return Ok(()))` runs the code after the arrow while
+/// that [`Bug`] is enabled, and `plant!(Name if condition => …)` adds a condition. `plant!(Name)`
+/// is true while the bug is enabled.
 #[macro_export]
 macro_rules! plant {
     ($bug:ident) => {
@@ -264,7 +271,8 @@ macro_rules! plant {
     };
 }
 
-/// Enables one mistake on this thread, or none.
+/// Enables this planted bug on the current thread, and disables any other. `None` disables all
+/// bugs.
 pub fn switch(bug: Option<Bug>) {
     SWITCHED_ON.set(bug);
 }

@@ -12,21 +12,23 @@ use tokio::sync::oneshot;
 
 use crate::hooks::{Fate, Message, fate};
 
-/// A caller that waits for an answer. Dropping it before the answer cancels the call.
+/// A caller that waits for an answer. Dropping this value before the answer arrives cancels the
+/// call.
 #[derive(Debug)]
 pub struct Caller {
     to: u64,
     gone: Option<oneshot::Sender<Departure>>,
 }
 
-/// The server's handle to a [`Caller`]. It travels with the request, and clones share it.
+/// The server's handle to a [`Caller`]. It travels with the request, and its clones refer to the
+/// same caller.
 #[derive(Clone, Debug)]
 pub struct Line(Shared<BoxFuture<'static, Departure>>);
 
 /// The way in which the server learns that a caller has gone.
 #[derive(Clone, Copy, Debug)]
 enum Departure {
-    /// The reset arrives after this delay.
+    /// The reset of the caller's stream arrives after this delay.
     After(Duration),
     /// The stream's reset is lost, so the server notices only when its keepalive times out.
     Silent,
@@ -35,7 +37,7 @@ enum Departure {
 }
 
 impl Caller {
-    /// Creates a caller of this server, and the handle to send with its request.
+    /// Creates a caller that calls this server, and the handle to send with the caller's request.
     #[must_use]
     pub fn to(server: u64) -> (Self, Line) {
         let (gone, receiver) = oneshot::channel();
@@ -55,8 +57,8 @@ impl Caller {
 
     fn notify(&mut self, departure: Departure) {
         if let Some(gone) = self.gone.take() {
-            // Ignore the error, which means that the request was never sent, so no server is
-            // listening.
+            // Ignore the error. It means that the request was never sent, so no server is waiting
+            // for this notice.
             let _ = gone.send(departure);
         }
     }

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 /// The effects of one entry. Each list is in the order of application.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Effects {
-    /// The leader's timestamp on the entry, in milliseconds; 0 if it has none.
+    /// The leader's timestamp on the entry, in milliseconds; 0 if the entry has no timestamp.
     pub stamp_ms: u64,
     /// The sessions that were renewed. They are listed here because a renewal's reply doesn't name
     /// them.
@@ -15,7 +15,8 @@ pub struct Effects {
     /// Semaphores whose permits were set, with the new number. 0 removes the setting, so that the
     /// claims determine the permits again.
     pub permits: Vec<(Vec<u8>, u32)>,
-    /// Revisions of the rules, each with the keyspace's revision when it was made.
+    /// The new revisions of the access rules, each paired with the keyspace's revision at the time
+    /// of that change.
     pub rules: Vec<(u64, u64)>,
     /// Sessions that were attached to a connection, each with the connection and the keyspace's
     /// revision at that time.

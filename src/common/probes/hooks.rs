@@ -10,11 +10,12 @@ use madsim::task::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`,
-    /// `knock`, `call`, or `reset` (the end of a cancelled call).
+    /// `knock`, `call`, or `reset` (which tells the server that a call was cancelled).
     pub kind: &'static str,
-    /// 1 if a server sends it, 0 if a client does. The current node identifies the sender.
+    /// 1 if a server sends the message, 0 if a client does. This isn't an id: the sender is always
+    /// the current madsim node.
     pub from: u64,
-    /// The receiving server, or 0 if the sender doesn't know it.
+    /// The receiving server, or 0 if the sender doesn't know the receiver's id.
     pub to: u64,
 }
 
@@ -42,7 +43,7 @@ pub enum Transit {
     Arrives(Duration),
     /// The segment is lost, and will be retransmitted.
     Stalls,
-    /// The connection breaks after a delay, and delivers a part of the segment as its last bytes.
+    /// The connection breaks after a delay, after delivering only the first part of this segment.
     Breaks {
         late: Duration,
         /// The part delivered, in thousandths of the segment.
@@ -85,8 +86,8 @@ pub enum Happening {
     WatchHeldUp,
     /// A watch sent one part of a large revision, and is about to send the next.
     PartSent,
-    /// An attempt of a write with a sequence number got no answer. The event is attributed to the
-    /// leader, so that a fault hits the leader.
+    /// One attempt at a numbered write got no answer. The event is attributed to the leader, so
+    /// that the fault that it triggers hits the leader.
     AnswerLost,
     /// A client sends a write with a sequence number and a long deadline. The event is attributed
     /// to the leader.
@@ -96,8 +97,8 @@ pub enum Happening {
     /// A client is about to write, and will read from this member as soon as the write is
     /// acknowledged.
     ReadFollowsWrite,
-    /// A client is about to ask for a lock that it releases at once. The event is attributed to the
-    /// leader.
+    /// A client is about to ask for a lock that it will release at once. The event is attributed to
+    /// the leader.
     LockAsked,
     /// A client is about to send several writes at once. The event is attributed to the leader.
     BurstBegun,
@@ -131,16 +132,18 @@ pub trait World {
     fn state_bytes_max(&self) -> Option<u64>;
     /// Reports that an attempt of a numbered put in this session ended without an answer.
     fn unanswered(&self, session: u64);
-    /// Returns the drift of the current node's clock, in parts per million. Negative is slow.
+    /// Returns the drift of the current node's clock, in parts per million. A negative value means
+    /// that the clock runs slow.
     fn drift_ppm(&self) -> i64;
     /// Returns the reading of the current node's clock, in nanoseconds.
     fn local_ns(&self) -> u64;
-    /// Reports that a client received the acknowledgement of a session's renewal. It sent the
-    /// renewal at `sent_ns`, in nanoseconds of true time.
+    /// Reports that a client received the acknowledgement of a session's renewal. The client sent
+    /// the renewal at `sent_ns`, in nanoseconds of true time.
     fn renewed(&self, session: u64, ttl: Duration, sent_ns: u64);
     /// Reports that the current server is about to grant its vote in this Raft term.
     fn voted(&self, term: u64, candidate: u64);
-    /// Reports that the current server received a message of this call (`/package.Service/Method`).
+    /// Reports that the current server received a request message for the gRPC method with this
+    /// path (`/package.Service/Method`).
     fn received(&self, _path: &str, _message: &dyn Any) {}
 }
 
@@ -148,7 +151,7 @@ thread_local! {
     static WORLD: RefCell<Option<Rc<dyn World>>> = const { RefCell::new(None) };
 }
 
-/// Installs the world of this thread, or removes it.
+/// Sets the world that receives this thread's hooks. `None` removes the current world.
 pub fn listen(world: Option<Rc<dyn World>>) {
     WORLD.set(world);
 }

@@ -2,8 +2,8 @@
 //!
 //! Only builds with `--cfg madsim` link these probes into a server or client.
 //!
-//! - [`bugs`]: planted mistakes, which prove that the checkers find such faults.
-//! - [`marks`]: counters of rare states that a good set of seeds must reach.
+//! - [`bugs`]: planted bugs, which prove that the checkers can find such bugs.
+//! - [`marks`]: coverage counters for rare states that a large run of seeds must reach.
 //! - [`hooks`]: reports of internal events, which the simulation may answer with a fault.
 //!
 //! All state is per thread, since each simulated world has its own thread.

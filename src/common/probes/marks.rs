@@ -1,4 +1,5 @@
-//! Counters of rare states that a good set of seeds must reach.
+//! Coverage marks: counters for rare states, each of which a large run of seeds must reach at least
+//! once.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -7,14 +8,14 @@ macro_rules! marks {
     ($($(#[$doc:meta])* $mark:ident = $name:literal,)*) => {
         $($(#[$doc])* pub const $mark: &str = $name;)*
 
-        /// All marks that the seeds must reach. If a large set of seeds misses one, the faults are
-        /// too mild.
+        /// All marks that the seeds must reach. If a large set of seeds misses any mark, the
+        /// injected faults are too mild.
         pub const ALL: &[&str] = &[$($mark,)*];
     };
 }
 
 marks! {
-    /// Entries were in a leader's log, and its power was cut before they were synced.
+    /// A leader's power was cut before the newest entries in its log were synced.
     LEADER_LOST_POWER = "leader lost power between append and sync",
     /// Entries or a vote were written, and the power was cut before they were synced.
     WRITES_LOST = "power was cut before a sync",
@@ -30,11 +31,11 @@ marks! {
     STARTED_WITH_SNAPSHOT = "server started from its snapshot",
     /// All members were upgraded, and the cluster raised its feature level.
     LEVEL_RAISED = "feature level was raised",
-    /// The access rules changed between a write's admission and its application.
+    /// The access rules changed after a write was authorized, and before it was applied.
     RULES_CHANGED = "rules changed while a write was on its way",
     /// A connection's write arrived before the write that precedes it.
     PREDECESSOR_MISSING = "write of a connection overtook the one before it",
-    /// A write arrived over a connection after its session had moved to another one.
+    /// A write arrived over a connection after the write's session had moved to another connection.
     ATTACHED_ELSEWHERE = "write came over a connection that was left",
     /// A semaphore was given fewer permits than it had owners.
     OWNERS_ABOVE_PERMITS = "permits were made fewer than owners",
@@ -46,9 +47,10 @@ marks! {
     LEADERSHIP_TRANSFERRED = "leadership was transferred",
     /// A new leader took over the clock while sessions existed.
     SESSIONS_TAKEN_OVER = "new leader took over sessions",
-    /// A leader noticed that it had been paused, and didn't count the pause in the state's clock.
+    /// A leader noticed that it had been paused, and didn't advance the state's clock by the length
+    /// of the pause.
     LEADER_PAUSED = "leader noticed that it was paused",
-    /// A former leader, or one without a quorum, was asked for a linearizable read.
+    /// A former leader, or a leader without a quorum, was asked for a linearizable read.
     READ_ON_FORMER_LEADER = "linearizable read refused by a former leader",
     /// A leader noticed that no majority answered it any more.
     QUORUM_LOST = "leader noticed that it was cut off",
@@ -57,27 +59,27 @@ marks! {
     WRITE_FORWARDED = "write was forwarded",
     /// A retried request got the cached reply of its first attempt.
     RETRY_REMEMBERED = "retry was answered from the remembered replies",
-    /// A stale read came with a revision that the member didn't have yet.
+    /// A stale read asked for a minimum revision that the member didn't have yet.
     STALE_READ_WAITED = "stale read waited for its smallest revision",
     /// A session expired, and its lock was granted to a waiter.
     WAITER_GRANTED_AFTER_EXPIRY = "waiter was granted after an expiry",
     /// A client tried to renew an expired session.
     RENEWAL_AFTER_EXPIRY = "renewal arrived after expiry",
-    /// A lease ran out by its client's own clock.
+    /// A lease ran out according to the client's own clock.
     LEASE_LAPSED = "lease ran out where its client counts it",
     /// A session expired in the cluster while its client was cut off from all servers.
     EXPIRED_WHILE_CUT_OFF = "session expired while its owner was cut off",
     /// A client released a claim that had already ended.
     RELEASED_TOO_LATE = "claim was released after its end",
-    /// A write was refused since its token wasn't an owner's any more.
+    /// A write was refused because its fencing token no longer owned the lock.
     FENCED_WRITE_REFUSED = "write was refused for its token",
     /// A waiter gave up, and its claim was withdrawn.
     CLAIM_WITHDRAWN = "waiter's claim was withdrawn",
-    /// A claim ended while its caller waited.
+    /// A claim was removed while its caller was still waiting for the lock.
     CLAIM_LOST_WAITING = "claim was lost while it waited",
-    /// A client's short call, or its wait, was answered on a link.
+    /// A client's short call, or a call that waits for a lock, was answered on a link.
     CALL_ON_LINK = "call went over a link",
-    /// A client's short call, or its wait, was answered over gRPC.
+    /// A client's short call, or a call that waits for a lock, was answered over gRPC.
     CALL_OVER_GRPC = "call went over gRPC",
     /// A watch was opened on a link.
     WATCH_ON_LINK = "watch went over a link",
@@ -93,7 +95,7 @@ marks! {
     WATCH_COMPACTED = "watch was told that its past is compacted",
     /// A client waited for a lock by watching the claim before its own.
     PREDECESSOR_AWAITED = "claim's predecessor was awaited",
-    /// A caller repeated a write after it had lost the right to it.
+    /// A caller retried a write after the caller's permission to write had been revoked.
     RETRY_AFTER_REVOCATION = "retry was answered after its right was revoked",
     /// A caller named another user's session.
     FOREIGN_SESSION_REFUSED = "another user's session was refused",
@@ -107,11 +109,11 @@ marks! {
     BROKE_BETWEEN_PARTS = "stream broke between the parts of a revision",
     /// A leader regained its majority in the same term.
     LED_AGAIN = "leader regained its majority in the same term",
-    /// A renewal was in the entry that ended its session.
+    /// A session expired in the same entry that held its renewal.
     RENEWAL_IN_LAST_ENTRY = "renewal was in the entry that ended its session",
     /// A majority of the voters lost their disks.
     MAJORITY_LOST = "majority lost its disks",
-    /// A server refused to start with a part of its files.
+    /// A server refused to start because some of its files were missing.
     DISK_REFUSED = "server refused half a disk",
     /// A server met a second cluster of the same name at a member's address.
     OTHER_INSTANCE = "server reported a second cluster",
@@ -121,15 +123,16 @@ marks! {
 /// cover.
 pub const QUARANTINED: &str = "member was quarantined";
 
-/// Replication asked for purged entries. This mark is counted, but the seeds aren't required to
-/// reach it: fewer than one seed in two hundred reaches it. The tests of log reads cover the case.
+/// Replication asked for purged entries. This mark is counted but not required, because fewer than
+/// one seed in two hundred reaches it. The tests of log reads cover the case.
 pub const PURGED_UNDER_READER: &str = "log was purged under a stream to a follower";
 
 thread_local! {
     static HITS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts that a run reached a state. `mark` is one of [`ALL`], or any other name worth counting.
+/// Counts one occurrence of a rare state. `mark` is one of [`ALL`], or any other name worth
+/// counting.
 pub fn hit(mark: &'static str) {
     HITS.with_borrow_mut(|hits| *hits.entry(mark).or_default() += 1);
 }

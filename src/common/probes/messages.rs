@@ -44,8 +44,8 @@ where
     }
 }
 
-/// Passes a message on an ordered stream. Waits out its delay, or waits forever if it hangs.
-/// Returns false if the stream breaks here.
+/// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or forever if
+/// the message hangs. Returns false if the stream breaks at this message.
 pub async fn pass_in_order(kind: &'static str, to: u64) -> bool {
     match fate(Message { kind, from: 1, to }) {
         Fate::Deliver => true,
@@ -58,7 +58,7 @@ pub async fn pass_in_order(kind: &'static str, to: u64) -> bool {
     }
 }
 
-/// Waits out the current server's delay before it applies committed entries.
+/// Sleeps for the current server's simulated delay in applying committed entries.
 pub async fn wait_to_apply() {
     let time = apply_time();
     if !time.is_zero() {
@@ -90,8 +90,8 @@ pub fn reaches(kind: &'static str, address: &str) -> bool {
     !matches!(fate(Message { kind, from: 1, to: server_at(address) }), Fate::Lose | Fate::LoseAnswer | Fate::Hang)
 }
 
-/// Returns the server at a simulated address (`http://10.0.0.<id>:<port>`, with or without the
-/// scheme), or 0 for any other address.
+/// Returns the id of the server at a simulated address (`http://10.0.0.<id>:<port>`, with or
+/// without the scheme), or 0 for any other address.
 #[must_use]
 pub fn server_at(address: &str) -> u64 {
     let host = address.rsplit('/').next().and_then(|host| host.split(':').next());

@@ -61,7 +61,8 @@ pub struct TcpListener {
 }
 
 impl TcpListener {
-    /// Opens a port on the current machine until the listener is dropped. Never fails.
+    /// Opens a port on the current machine. The port stays open until the listener is dropped.
+    /// Never fails.
     #[allow(clippy::unused_async, reason = "as tokio's")]
     pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let (sender, connections) = mpsc::unbounded_channel();
@@ -279,7 +280,8 @@ struct State {
 }
 
 struct Segment {
-    /// The segment's payload. Empty marks the end of the stream, and `None` a broken connection.
+    /// The segment's payload. An empty payload marks the end of the stream, and `None` marks a
+    /// broken connection.
     bytes: Option<Bytes>,
     sent: Instant,
     /// When the segment arrives, or is next retransmitted.

@@ -1,8 +1,8 @@
 //! Counts the attempts of a client's calls that ended without an answer.
 //!
-//! If a retried call is refused, the refusal applies only to its last attempt: an earlier one may
-//! have taken effect. The simulation's history must record that, because the checkers otherwise
-//! assume that a refused call had no effect.
+//! If a retried call is refused, the refusal applies only to the last attempt, and an earlier
+//! attempt may have taken effect. The simulation's history must record this uncertainty, because
+//! the checkers otherwise assume that a refused call had no effect.
 
 use std::{cell::RefCell, collections::BTreeMap};
 
@@ -10,7 +10,8 @@ thread_local! {
     static NOTED: RefCell<BTreeMap<u64, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-/// Counts an unanswered attempt of a call about this session and this token (0 for none).
+/// Counts an unanswered attempt of a call that concerns this session and this token. Pass 0 if the
+/// call has no session or no token.
 pub fn note(session: u64, token: u64) {
     NOTED.with_borrow_mut(|noted| {
         for subject in [session, token] {
@@ -19,7 +20,8 @@ pub fn note(session: u64, token: u64) {
     });
 }
 
-/// Returns the number of unanswered attempts about a session or a token (0 for none).
+/// Returns the number of unanswered attempts of calls that concern `subject`: a session id, a
+/// token, or 0 for calls without one.
 #[must_use]
 pub fn count(subject: u64) -> u64 {
     NOTED.with_borrow(|noted| noted.get(&subject).copied().unwrap_or_default())

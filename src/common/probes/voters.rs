@@ -7,7 +7,8 @@ thread_local! {
     static CHANGED: RefCell<Option<Vec<Vec<u64>>>> = const { RefCell::new(None) };
 }
 
-/// Records the voters that the next applied entry sets: one group, or two during a change.
+/// Records the voters that the next applied entry configures: one set of voters, or two sets in a
+/// joint configuration.
 pub fn note(groups: Vec<Vec<u64>>) {
     CHANGED.with_borrow_mut(|changed| *changed = Some(groups));
 }

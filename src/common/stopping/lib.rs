@@ -1,4 +1,5 @@
-//! The server's shutdown signal, for all tasks that keep something open.
+//! The server's shutdown signal, for all tasks that must close a port, connection or stream when
+//! the server stops.
 
 use std::sync::{
     Arc,

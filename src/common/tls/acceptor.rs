@@ -27,7 +27,7 @@ use crate::{
 pub type Accepted = tokio_rustls::server::TlsStream<TcpStream>;
 
 /// Minimum interval between warnings about failed handshakes. Otherwise any client that can reach
-/// the port could fill the disk with them.
+/// the port could fill the disk with warnings.
 const WARNING_PAUSE: Duration = Duration::from_secs(1);
 
 /// The TLS ports of this process. [`Acceptor::keep`] registers them.
@@ -69,7 +69,7 @@ impl fmt::Debug for Acceptor {
 
 impl Acceptor {
     /// Reads the group's files. If the group has CAs, each client must present a certificate that
-    /// one of them signed.
+    /// one of those CAs signed.
     ///
     /// # Errors
     /// The files are unusable, or the group has no certificate of its own.
@@ -84,8 +84,8 @@ impl Acceptor {
         self
     }
 
-    /// Reloads the files every few seconds, and warns before the certificate expires. Meanwhile,
-    /// [`served`] lists the port. Never returns; cancel safe.
+    /// Reloads the files every few seconds, and warns before the certificate expires. While this
+    /// future runs, [`served`] lists the port. Never returns; cancel safe.
     pub async fn keep(self) {
         SERVED.lock().push(Arc::downgrade(&self.renewed));
         self.renewed.keep().await;

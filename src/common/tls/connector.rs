@@ -72,10 +72,11 @@ impl fmt::Debug for Connector {
 
 impl Connector {
     /// Reads the group's files. A server's certificate must be signed by one of the group's CAs,
-    /// and be for the host that is dialled, or for `name` if one is given.
+    /// and be issued for `name` if that is given, or else for the dialled host.
     ///
     /// # Errors
-    /// The files are unusable, the group has no CAs, or `name` is no host name or IP address.
+    /// The files are unusable, the group has no CAs, or `name` is neither a host name nor an IP
+    /// address.
     pub fn new(group: Group, name: Option<&str>) -> Result<Self, TlsError> {
         let of_name = |name: &str| {
             let why = "is neither a host name nor an IP address".to_owned();
@@ -92,9 +93,10 @@ impl Connector {
         self
     }
 
-    /// Connects to a host and port, and asks for this protocol instead of [`HTTP`]. Use it for
-    /// protocols in which the client speaks first: only the server's answer shows that it accepts
-    /// the client's certificate. Failures aren't logged as warnings.
+    /// Connects to a host and port, and asks for this protocol instead of [`HTTP`]. Use this method
+    /// for protocols in which the client speaks first. A successful return doesn't prove that the
+    /// server accepts the client's certificate: only the server's first answer does. Failures
+    /// aren't logged as warnings.
     ///
     /// # Errors
     /// See [`ConnectFailure`]. A server that doesn't know the protocol aborts the handshake. Cancel
@@ -198,8 +200,8 @@ fn config(material: &Material) -> Result<ClientConfig, TlsError> {
         .ok_or_else(|| form("is missing; it is needed to verify the server's certificate".to_owned()))?;
     let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     let verifier = verifiers::of_servers(&roots).map_err(|error| form(error.to_string()))?;
-    // This is safe: the custom verifier delegates to the standard one, and refuses the same
-    // certificates.
+    // `dangerous()` is safe here: the custom verifier delegates to the standard one, and refuses
+    // the same certificates.
     let builder = builder.map_err(|error| form(error.to_string()))?.dangerous();
     let builder = builder.with_custom_certificate_verifier(verifier);
     let mut config = match &material.identity {

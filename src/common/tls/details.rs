@@ -1,4 +1,4 @@
-//! Describes certificates for error messages. Only webpki decides whether one is valid.
+//! Describes certificates for error messages. Only webpki decides whether a certificate is valid.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -26,7 +26,8 @@ pub(crate) struct Details {
     /// The key's type, such as `RSA of 2048 bits`.
     pub(crate) key: String,
     pub(crate) is_ca: bool,
-    /// The extended key usage. `None` without that extension, which allows every purpose.
+    /// The extended key usage. `None` if the certificate lacks that extension, in which case every
+    /// purpose is allowed.
     pub(crate) purposes: Option<Vec<String>>,
     /// Whether the certificate has a subjectAltName, the only place where verifiers look for hosts.
     pub(crate) has_names: bool,

@@ -4,7 +4,7 @@
 /// the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TlsError {
-    /// The file is missing, or may not be read.
+    /// The file is missing, or this process isn't allowed to read it.
     #[error("{file} can't be read: {why}")]
     Unreadable {
         /// The file's name.

@@ -16,7 +16,7 @@ pub(crate) const PLAIN: &str = "it does not speak TLS, which this port requires"
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum HandshakeFailure {
     /// The two sides don't trust each other, or one of them doesn't speak TLS. An operator must fix
-    /// it.
+    /// the configuration.
     Untrusted(String),
     /// The connection broke, or the other side misbehaved.
     Broken(String),
@@ -27,10 +27,11 @@ pub(crate) enum HandshakeFailure {
 /// This process's side in the failed handshake.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Side<'a> {
-    /// The client, which connected to this host with these CAs. It may have a certificate, and that
-    /// may have [shortcomings](crate::reasons::shortcomings).
+    /// This process is the client, and connected to `host` trusting the CAs in `ca`. `presents`
+    /// says whether it has its own certificate, and `lacks` describes that certificate's
+    /// [shortcomings](crate::reasons::shortcomings).
     Dialling { host: &'a str, ca: &'a str, presents: bool, lacks: Option<&'a str> },
-    /// The server, with these CAs.
+    /// This process is the server, and trusts the CAs in `ca`.
     Serving { ca: &'a str, lacks: Option<&'a str> },
 }
 

@@ -1,5 +1,5 @@
 //! A client connection that waits for the server's first bytes, which show that the server accepts
-//! it.
+//! the client.
 
 use std::{
     io,
@@ -15,7 +15,8 @@ use tokio::{
 use tokio_rustls::client::TlsStream;
 
 /// How long to wait for the server's first bytes. Ringfence sends them at once, as HTTP/2 allows.
-/// If a server waits for the client instead, the connection is used unconfirmed.
+/// If a server waits for the client instead, the client uses the connection without knowing whether
+/// the server accepted its certificate.
 const GREETING_WAIT: Duration = Duration::from_millis(300);
 
 /// A TLS stream, with the first bytes that the server sent.

@@ -4,7 +4,7 @@ use std::{fmt, fs::File, io::Read, path::PathBuf};
 
 use crate::error::TlsError;
 
-/// Maximum size of one file. A bundle of all public CAs takes a quarter of it.
+/// Maximum size of one file. A bundle of all public CAs takes a quarter of this size.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Where PEM comes from.
@@ -62,8 +62,8 @@ impl Source {
             Self::File(path) => path,
         };
         let unreadable = |why: String| TlsError::Unreadable { file: self.to_string(), why };
-        // Accept only regular files: opening a pipe would block, and it would be empty at the next
-        // reload.
+        // Accept only regular files: opening a pipe would block, and the pipe would be empty at the
+        // next reload.
         let kind = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
         if kind.is_dir() {
             return Err(unreadable("it is a directory".to_owned()));
@@ -89,9 +89,9 @@ pub struct Group {
     /// The CAs that sign the other side's certificates. Without them, a server doesn't ask for
     /// client certificates.
     pub ca: Option<Source>,
-    /// For a cluster member, the host name under which the other members reach it. If set, the
-    /// member verifies its own certificate for this name against its own CAs, as a server and as a
-    /// client certificate, just as the others will.
+    /// For a cluster member, the host name under which the other members reach this member. If set,
+    /// the member checks its own certificate just as the other members will: for this name, against
+    /// the group's CAs, and for both server and client use.
     pub member: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Converts PEM to rustls' types, with all checks that don't need the other side.
+//! Converts PEM to rustls' types, and runs every check that is possible without a peer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -130,8 +130,8 @@ fn pair((cert, cert_pem): (&Source, &[u8]), (key, key_pem): (&Source, &[u8])) ->
 }
 
 /// Returns the last second in which a whole chain is valid. Fails if the first certificate has
-/// expired or isn't valid yet. An expired intermediate certificate is no error, since the other
-/// side may have a renewed one.
+/// expired or isn't valid yet. An expired intermediate certificate isn't an error, since the other
+/// side may have a renewed copy of that certificate.
 fn valid_until(source: &Source, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<UnixTime, TlsError> {
     let mut times = chain.iter().map(validity);
     let first = times.next().flatten();
@@ -167,7 +167,8 @@ fn validity(certificate: &CertificateDer<'_>) -> Option<(UnixTime, UnixTime)> {
     Some((from, until))
 }
 
-/// Verifies this certificate as the other members will, both as clients and as servers.
+/// Verifies this member's certificate as the other members will: both when they connect to this
+/// member and when they accept its connections.
 fn verify_as_member(
     source: &Source,
     chain: &[CertificateDer<'_>],

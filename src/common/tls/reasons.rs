@@ -32,7 +32,8 @@ impl Refused {
         Self { chain, roots: roots.clone() }
     }
 
-    /// Names the unknown issuer, to follow "is not signed by a CA in FILE".
+    /// Builds the part of a message that names the unknown issuer. It is worded to follow "is not
+    /// signed by a CA in FILE".
     pub(crate) fn signer(&self) -> String {
         let mut links = self.chain.iter().filter_map(|certificate| Details::read(certificate));
         let Some(mut last) = links.next() else { return String::new() };

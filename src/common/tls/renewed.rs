@@ -1,8 +1,8 @@
 //! Reloads certificates when their files change.
 //!
 //! Files are compared by content, so it doesn't matter how they were replaced. A certificate and
-//! its key are two files, and a reload between the two replacements finds a mismatched pair. So a
-//! problem is reported only if the next reload finds it again.
+//! its key are two files, so a reload can happen when only one of them has been replaced, and find
+//! a mismatched pair. Therefore a problem is reported only if the next reload finds it again.
 
 use std::{
     sync::Arc,
@@ -22,14 +22,14 @@ use crate::{
 
 /// Minimum interval between reloads. Handshakes in between use the last result.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
-/// Interval between reloads on a server without handshakes.
+/// Interval between reloads while no handshakes trigger any.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// A server starts to warn this long before its certificate expires.
 const EXPIRY_NEAR: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Interval between expiry warnings.
 const EXPIRY_PAUSE: Duration = Duration::from_secs(24 * 3600);
 
-/// A value built from a group's files, and rebuilt when they change.
+/// A value built from a group's files, and rebuilt when the files change.
 pub(crate) struct Renewed<T> {
     group: Group,
     make: fn(&Material) -> Result<T, TlsError>,
@@ -195,8 +195,8 @@ impl<T: Send + Sync + 'static> Renewed<T> {
     }
 }
 
-/// Finds flaws for which the other side may refuse a usable certificate. A server logs them, since
-/// otherwise only some of its clients would notice.
+/// Finds flaws for which the other side may refuse a usable certificate. A server logs these flaws,
+/// because otherwise they would show up only as errors on some of its clients.
 fn lacks(group: &Group, material: &Material, serves: bool) -> Option<Arc<str>> {
     let own = material.identity.as_ref()?.cert.first()?;
     let lacks = reasons::shortcomings(own, serves)?;

@@ -1,4 +1,5 @@
-//! Extracts the name and the subject from a certificate. A server identifies its clients by them.
+//! Extracts the name and the subject from a certificate. A server identifies its clients by these
+//! two values.
 
 use rustls::pki_types::CertificateDer;
 use webpki::EndEntityCert;
@@ -43,7 +44,8 @@ pub fn whole(certificate: &CertificateDer<'_>) -> Option<String> {
     Some(parts(certificate.subject())?.iter().rev().map(part).collect::<Option<Vec<_>>>()?.join(","))
 }
 
-/// Parses a subject as webpki gives it: without the header of its sequence.
+/// Parses a subject in the form that webpki returns, which omits the header of the outer ASN.1
+/// sequence.
 pub(crate) fn parts(mut contents: &[u8]) -> Option<Vec<RelativeDistinguishedName<'_>>> {
     let mut parts = Vec::new();
     while !contents.is_empty() {

@@ -1,5 +1,5 @@
-//! Wraps rustls' verifiers to keep the certificate that they refuse. Error messages need its
-//! contents, which the verifiers' errors lack.
+//! Wraps rustls' verifiers to save any certificate that they refuse. Our error messages describe
+//! that certificate, but the verifiers' errors don't include it.
 
 use std::{cell::RefCell, sync::Arc};
 
@@ -24,9 +24,9 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 thread_local! {
-    /// The last refused certificate. A verifier sets it, and the task whose handshake failed takes
-    /// it. Both happen within one poll of that task, so no other handshake on this thread can
-    /// interfere.
+    /// The last refused certificate. A verifier stores it here, and the task whose handshake failed
+    /// takes it out. Both steps happen within one poll of that task, so no other handshake on this
+    /// thread can interfere.
     static REFUSED: RefCell<Option<Refused>> = const { RefCell::new(None) };
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn refused() -> Option<Refused> {
     REFUSED.take()
 }
 
-/// Verifies the other side's certificate, and keeps it if it is refused.
+/// Verifies the other side's certificate, and saves the certificate if it is refused.
 #[derive(Debug)]
 struct RecordingVerifier<V: ?Sized> {
     verifier: Arc<V>,

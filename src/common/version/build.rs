@@ -1,4 +1,5 @@
-//! Finds the commit: in `RINGFENCE_COMMIT`, for builds without git's history, or else from git.
+//! Finds the git commit of this build. Reads `RINGFENCE_COMMIT`, which builds without git history
+//! can set, and otherwise asks git.
 
 use std::{env, process::Command};
 

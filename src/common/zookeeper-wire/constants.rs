@@ -99,7 +99,8 @@ pub mod event {
     pub const CHILDREN: i32 = 4;
 }
 
-/// Kinds of nodes that a create asks for. These are values, not bits.
+/// The kinds of node that a `create` request can ask for. Despite the name, these are plain values,
+/// not bit flags.
 pub mod flags {
     pub const PERSISTENT: i32 = 0;
     pub const EPHEMERAL: i32 = 1;

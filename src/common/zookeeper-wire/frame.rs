@@ -27,8 +27,8 @@ impl Malformed {
 
 const CUT: Malformed = Malformed("it ends too early");
 
-/// Returns the body of the first frame, or `None` if it is incomplete. The frame is four bytes
-/// longer than its body. Fails if the length is negative or above `bytes_max`.
+/// Returns the body of the first frame, or `None` if that frame is incomplete. The frame is four
+/// bytes longer than its body. Fails if the length is negative or above `bytes_max`.
 pub fn peek_frame(received: &[u8], bytes_max: usize) -> Result<Option<&[u8]>, Malformed> {
     let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
     let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| Malformed("its length is negative"))?;
@@ -45,7 +45,7 @@ pub fn take_frame(received: &mut BytesMut, bytes_max: usize) -> Result<Option<By
     Ok(Some(received.split_to(length).freeze()))
 }
 
-/// Appends a frame whose body `fill` writes.
+/// Appends a frame to `out`, and calls `fill` to write the frame's body.
 pub(crate) fn framed(out: &mut BytesMut, fill: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
     out.put_i32(0);

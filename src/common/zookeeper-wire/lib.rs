@@ -5,8 +5,9 @@
 //! [`peek_frame`] finds in the received bytes.
 //!
 //! A client sends a [`ConnectRequest`] and reads a [`ConnectResponse`]. Then it sends [`Request`]s,
-//! each with a number of its choice, the *xid*. The server sends [`Reply`]s in the same order, and
-//! events between them. A reply doesn't name its operation, so the client must remember it.
+//! each with an id that the client chooses, called the *xid*. The server sends [`Reply`]s in the
+//! order of the requests, and may send watch events in between. A reply doesn't say which operation
+//! it answers, so the client must remember each request's operation.
 
 mod constants;
 mod frame;

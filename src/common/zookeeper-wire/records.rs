@@ -56,7 +56,8 @@ pub struct ConnectResponse {
     pub timeout_ms: i32,
     pub session: i64,
     pub password: Bytes,
-    /// Whether the server is read-only. Present only if the request had the flag.
+    /// Whether the server is read-only. Present only if the request included its own `read_only`
+    /// field.
     pub read_only: Option<bool>,
 }
 record!(ConnectResponse: timeout_ms, session, password, read_only);
@@ -116,7 +117,8 @@ pub struct Id {
 }
 record!(Id: scheme, id);
 
-/// The header before each part of a multi, and after the last.
+/// The header that precedes each operation of a `multi`. One more header follows the last
+/// operation.
 pub(crate) struct Part {
     pub op: i32,
     pub done: bool,

@@ -47,7 +47,8 @@ pub enum Response {
 }
 
 /// One part of a multi's reply: the operation and its response, or an error code. If a multi fails,
-/// every part has a code: `OK` before the failed operation, and `ROLLED_BACK` after it.
+/// every part has a code: `OK` before the failed operation, the actual error for that operation,
+/// and `ROLLED_BACK` after it.
 pub type OpResult = Result<(i32, Response), i32>;
 
 impl Reply {

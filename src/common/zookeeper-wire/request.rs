@@ -120,8 +120,8 @@ impl Request {
     }
 
     /// Decodes the body of a frame into its xid and request. The outer `Result` fails if the header
-    /// is incomplete. The inner one fails if only the arguments are malformed, so that a server can
-    /// still send an error for the xid.
+    /// is incomplete. The inner `Result` fails if the header is complete but the arguments are
+    /// malformed, so that a server can still send an error for the xid.
     pub fn decode(mut body: &[u8]) -> Result<(i32, Result<Request, Malformed>), Malformed> {
         let (xid, op) = (read(&mut body)?, read(&mut body)?);
         Ok((xid, Request::read_arguments(op, &mut body)))

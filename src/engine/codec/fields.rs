@@ -6,9 +6,9 @@ use ringfence_proto::storage as pb;
 
 use super::DecodeError;
 
-/// Converts each message of a list, into a new vector of exactly the right capacity. `collect`
-/// would reuse the messages' allocation, which is several times larger, and the log's cache would
-/// keep that memory alive.
+/// Converts a list of messages into a new vector of exactly the right capacity. `collect` would
+/// reuse the messages' allocation, which is several times larger, and the log's cache would keep
+/// that memory alive.
 pub(super) fn all<M, T>(messages: Vec<M>, from: impl Fn(M) -> Result<T, DecodeError>) -> Result<Vec<T>, DecodeError> {
     let mut all = Vec::with_capacity(messages.len());
     for message in messages {

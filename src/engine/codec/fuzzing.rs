@@ -1,6 +1,6 @@
-//! Fuzz targets: feed arbitrary bytes to the decoders for files and entries. The fuzzers
-//! (`scripts/fuzz`) call them, and so does the test that replays the inputs that they found. No
-//! input may cause a panic, and every decoded state must keep its invariants.
+//! Fuzz targets, which feed arbitrary bytes to the decoders for files and log entries. The fuzzers
+//! (`scripts/fuzz`) call these targets, and so does the test that replays the fuzzers' saved
+//! inputs. No input may cause a panic, and every decoded state must keep its invariants.
 
 use std::io;
 
@@ -32,8 +32,8 @@ pub fn log_entries(bytes: &[u8]) {
     survives_a_snapshot(&state);
 }
 
-/// Decodes the bytes as a backup file, as the records inside a correctly framed one, and as an etcd
-/// database.
+/// Decodes the bytes in three ways: as a backup file, as the records inside a correctly framed
+/// backup, and as an etcd database.
 pub fn backups(bytes: &[u8]) {
     let _ = (backup::read(bytes), inspect(bytes));
     let header = pb::BackupHeader { format: layout::FORMAT, ..pb::BackupHeader::default() };

@@ -1,5 +1,5 @@
 //! Samples of each command, field, reply and refusal that feature level 2 added, for tests of the
-//! storage and wire formats. raft's tests include this file too.
+//! storage and wire formats. The raft crate's tests include this file too.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -77,7 +77,7 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// Returns a request for each command, and requests with a caller or a connection.
+/// Returns a request for each new command, plus some requests that name a caller or a connection.
 pub fn requests() -> Vec<Request> {
     let mut requests: Vec<Request> = commands().into_iter().map(Request::from).collect();
     let compact = Command::Compact { revision: 1 };

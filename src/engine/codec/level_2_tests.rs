@@ -107,8 +107,8 @@ fn the_state_keeps_no_reference_to_an_entrys_buffer() {
     }
 }
 
-/// If this version ignored a newer version's field, its state would diverge from the other
-/// members'.
+/// If a member ignored a field that a newer version wrote, the member's state would diverge from
+/// that of newer members.
 #[test]
 fn an_entry_with_an_unknown_field_is_refused() {
     let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("k", "v"))], ..Txn::default() });

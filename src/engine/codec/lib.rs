@@ -4,8 +4,9 @@
 //! Decoding trusts nothing: it returns [`DecodeError`] rather than guess at an unknown case.
 //!
 //! Decoded snapshots and replies own their bytes, because a slice would keep a whole network buffer
-//! alive for as long as the state keeps one small key. Decoded requests are slices of their entry,
-//! which lives as long as they do. The state copies the parts that it keeps.
+//! alive for as long as the state keeps one small key. Decoded requests instead share the buffer of
+//! their log entry, which stays in memory for as long as the requests do anyway. The state copies
+//! any bytes that it keeps from a request.
 
 use bytes::Bytes;
 use prost::Message;
@@ -55,8 +56,9 @@ pub fn entry_to(entry: &Entry) -> Bytes {
 pub fn entry_from(bytes: &Bytes) -> Result<Entry, DecodeError> {
     let message =
         pb::Entry::decode(bytes.clone()).map_err(|error| DecodeError::Protobuf { what: "log entry", error })?;
-    // prost silently skips unknown fields, so detect them by comparing lengths. Ignoring such a
-    // field would make this member diverge from newer members, which act on it.
+    // prost silently skips unknown fields, so detect them by comparing the re-encoded length with
+    // the input's length. Ignoring such a field would make this member diverge from newer members,
+    // which act on it.
     if message.encoded_len() != bytes.len() {
         return Err(DecodeError::Missing("a field of a log entry"));
     }

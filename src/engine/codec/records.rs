@@ -108,10 +108,11 @@ pub fn restore(mut next: impl FnMut() -> io::Result<Option<pb::StateRecord>>) ->
             None
         })
     });
-    // Fuse the iterator, because `restore` asks for another record after the trailer, to check that
-    // none follows.
+    // Fuse the iterator, because `restore` asks for another record after the trailer record, to
+    // check that nothing follows the trailer.
     let state = State::restore(records.fuse());
-    // If reading failed, report that error: it explains any records that `restore` found missing.
+    // If reading failed, report that error: it is the real cause if `restore` complains about
+    // missing records.
     match error {
         Some(error) => Err(error),
         None => state.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error)),

@@ -1,5 +1,5 @@
-//! Samples of each command, reply and refusal, for tests of the storage and wire formats. raft's
-//! tests include this file too.
+//! Samples of each command, reply and refusal, for tests of the storage and wire formats. The raft
+//! crate's tests include this file too.
 
 use bytes::Bytes;
 use ringfence_core::{

@@ -10,7 +10,7 @@ pub struct Alarm {
     /// A message for the operator: which members are affected, whether writes may be lost, and what
     /// to do.
     pub message: String,
-    /// When this member first noticed it.
+    /// When this member first noticed the condition.
     pub since: SystemTime,
 }
 
@@ -19,8 +19,8 @@ pub struct Alarm {
 pub enum AlarmKind {
     /// This member's state differs from the majority's, so it serves no requests and doesn't vote.
     Quarantined,
-    /// This member's state differs from the leader's, and no majority decides between them. The
-    /// member refuses linearizable reads, and keeps voting.
+    /// This member's state differs from the leader's, and neither state is shared by a majority.
+    /// The member refuses linearizable reads, and keeps voting.
     Differs,
     /// A follower has lost entries that it acknowledged to this leader.
     LogReverted,

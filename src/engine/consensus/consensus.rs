@@ -20,8 +20,9 @@ pub trait Consensus: Send + Sync + 'static {
     /// See [`ProposeError`], which says whether the entry may still be applied.
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError>;
 
-    /// Returns a read index: once it is applied, a read sees every write acknowledged before this
-    /// call. Works only on the leader, which confirms its leadership with a quorum. Cancel safe.
+    /// Returns a read index. Once a member has applied the log up to that index, a read on that
+    /// member sees every write acknowledged before this call. Works only on the leader, which
+    /// confirms its leadership with a quorum. Cancel safe.
     ///
     /// # Errors
     /// See [`ReadIndexError`].
@@ -50,8 +51,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// leader while its disk is full or stalled, or while no majority answers it.
     fn leadership(&self) -> Leadership;
 
-    /// Waits until the leadership differs from `seen`. Never returns if this member stops. Cancel
-    /// safe.
+    /// Waits until the leadership differs from `seen`. If this member stops, the future never
+    /// completes. Cancel safe.
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership;
 
     /// Whether this member currently takes no part in Raft, because the cluster isn't bootstrapped
@@ -63,7 +64,7 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until this member takes part in Raft, if that is likely to happen soon. Cancel safe.
     ///
     /// # Errors
-    /// If the member won't take part soon. The message says what it is waiting for.
+    /// If the member won't take part soon. The message says what the member is waiting for.
     async fn takes_part(&self) -> Result<(), String> {
         Ok(())
     }
@@ -86,11 +87,11 @@ pub trait Membership: Consensus {
     /// Returns this member's raft status.
     fn status(&self) -> NodeStatus;
 
-    /// The members, voters and learners.
+    /// Returns all members, both voters and learners.
     fn members(&self) -> Vec<Member>;
 
     /// Returns the initial members from this member's configuration. A member with an empty disk
-    /// knows only these.
+    /// knows no other members.
     fn founders(&self) -> Vec<Member>;
 
     /// The newest [feature level](ringfence_core::levels) that this member understands.
@@ -120,7 +121,7 @@ pub trait Membership: Consensus {
     /// See [`ForwardError`].
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError>;
 
-    /// Returns the last other member from which this one heard as leader, and how long ago that
-    /// was.
+    /// Returns the id of the last leader that this member heard from, other than itself, and how
+    /// long ago that was.
     fn leader_heard(&self) -> Option<(u64, Duration)>;
 }

@@ -124,7 +124,7 @@ pub enum AdminError {
     /// Another change is under way. Nothing was done.
     #[error("another change of the members is under way")]
     Busy,
-    /// The outcome is unknown. List the members to find out.
+    /// The outcome is unknown. List the members to find out whether the change took effect.
     #[error("it is not known whether it was done: {0}")]
     Unknown(String),
     /// The leader is unreachable. Nothing was changed.

@@ -26,11 +26,13 @@ pub trait Forwards: Send + Sync + 'static {
     /// The same as for [`crate::Consensus::read_index`].
     async fn read_index(&self) -> Result<u64, ReadIndexError>;
 
-    /// Returns this member's status, as the public API's message. `Cluster.Status` passes it on
-    /// unchanged, so nothing is lost in a conversion between versions.
+    /// Returns this member's status, as the public API's message. `Cluster.Status` passes that
+    /// message on unchanged, so that no field is lost to a conversion when members run different
+    /// versions.
     async fn status(&self) -> v1::MemberStatus;
 
-    /// Receives another member's statistics for the operators' page, and returns this member's.
+    /// Receives another member's statistics for the operators' page, and returns this member's own
+    /// statistics.
     fn exchange(&self, _from: u64, _report: Report) -> Report {
         Report::default()
     }

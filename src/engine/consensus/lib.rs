@@ -1,8 +1,8 @@
 //! The interface between the service and the consensus layer, independent of Raft.
 //!
 //! [`Consensus`] accepts entries and provides read indexes. [`Membership`] adds the cluster's
-//! members, status and administration. `ringfence-raft` implements both. [`Forwards`] goes the
-//! other way: the service implements it, to handle requests from other members.
+//! members, status and administration. `ringfence-raft` implements both. The service implements
+//! [`Forwards`], which the consensus layer calls to handle requests from other members.
 //!
 //! This is a separate crate, so that the service builds and is tested without openraft, a log or a
 //! disk.

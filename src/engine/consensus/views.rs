@@ -27,8 +27,8 @@ pub struct Member {
 pub struct Leadership {
     /// Raft's term.
     pub term: u64,
-    /// The leader's node id, if requests can be sent to it. It becomes `None` once the leader has
-    /// been silent, or without a majority, for the maximum election timeout.
+    /// The leader's node id, if requests can be sent to the leader. It becomes `None` once the
+    /// leader has been silent, or has lacked a majority, for the maximum election timeout.
     pub leader: Option<u64>,
     /// Whether this node is the elected leader.
     pub is_me: bool,
@@ -37,7 +37,7 @@ pub struct Leadership {
     pub cut_off: bool,
 }
 
-/// This node's raft status. Indexes are 0 where there is nothing yet.
+/// This node's raft status. An index is 0 if there is no such entry yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
     /// This node's id.
@@ -56,7 +56,7 @@ pub struct NodeStatus {
     pub purged: u64,
     /// Index of the last entry that the newest snapshot covers.
     pub snapshot: u64,
-    /// Bytes on disk, of log and snapshots.
+    /// The disk space that the log and the snapshots take, in bytes.
     pub disk_bytes: u64,
     /// Free disk space in bytes, as available to the server's OS user.
     pub disk_free_bytes: u64,
@@ -64,10 +64,11 @@ pub struct NodeStatus {
     pub disk_full: bool,
     /// Whether the disk is stalled, or was a moment ago. The node then doesn't stand for election.
     pub disk_stalled: bool,
-    /// A message that says why this node takes no part in Raft yet: the cluster isn't bootstrapped,
-    /// or the node lost its disk and must catch up first.
+    /// If this node takes no part in Raft yet, a message that says why: the cluster isn't
+    /// bootstrapped, or the node lost its disk and must catch up first.
     pub waits_for: Option<String>,
-    /// On the leader: how many entries of its log each other member lacks, by node id.
+    /// For each other member, by node id, how many of the leader's entries that member lacks. Only
+    /// the leader fills this in.
     pub lags: BTreeMap<u64, u64>,
     /// The conditions that need an operator, the most severe first.
     pub alarms: Vec<Alarm>,
@@ -82,12 +83,12 @@ pub struct NodeStatus {
 pub struct Proposed {
     /// The entry's index in the log.
     pub index: u64,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
     /// One result for each request of the entry, in order.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// The number of callers that the entry unblocks, including those of earlier entries; see
-    /// [`ringfence_core::Outcome::unblocked_callers`].
+    /// The number of callers that the entry unblocks, including waiters whose claims from earlier
+    /// entries are granted by this entry; see [`ringfence_core::Outcome::unblocked_callers`].
     pub unblocked: usize,
 }
 
@@ -112,7 +113,8 @@ pub enum Admin {
     },
     /// Hands leadership to a voter.
     TransferLeader {
-        /// The target voter; 0 for the first eligible one that has caught up.
+        /// The voter that is to lead. With 0, the leader picks the first eligible voter that has
+        /// caught up.
         id: u64,
     },
 }
@@ -121,6 +123,6 @@ pub enum Admin {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AdminDone {
     /// After a leadership transfer, the new leader as the old leader saw it. `None` after other
-    /// changes, and if an older version answered.
+    /// changes, and also if the old leader runs a version that doesn't report this.
     pub leader: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Runs transactions through our own client, over both links and gRPC.
+//! Runs transactions through our own client, over both of its transports: links and gRPC.
 
 use ringfence_client::{
     Compare, DeleteOptions, GetOptions, KeyValue, Op, OpResult, PutOptions, RangeResult, SortBy, Txn, TxnResult,

@@ -76,7 +76,8 @@ fn comparison(Compare { span, relation, target, .. }: Compare) -> pb::Compare {
         Target::ModRevision(revision) => (CompareTarget::Mod, Some(TargetUnion::ModRevision(revision.cast_signed()))),
         Target::Version(version) => (CompareTarget::Version, Some(TargetUnion::Version(version.cast_signed()))),
         Target::Session(session) => (CompareTarget::Lease, Some(TargetUnion::Lease(session.cast_signed()))),
-        // etcd has no such comparison, so this case is never drawn for etcd's API.
+        // etcd has no such comparison, so the transactions generated for etcd's API never reach
+        // this case.
         Target::Holds(_) => (CompareTarget::Version, None),
     };
     let (key, range_end) = keys(span);
@@ -105,7 +106,7 @@ fn op(op: Op) -> Request {
     }
 }
 
-/// Converts a bound on revisions, where 0 means none.
+/// Converts a minimum or maximum revision to etcd's type. 0 means no bound.
 fn bound(revision: u64) -> i64 {
     i64::try_from(revision).unwrap_or_default()
 }
@@ -139,7 +140,8 @@ fn read(range: Range) -> pb::RangeRequest {
     }
 }
 
-/// Converts etcd's response. It lacks the revision of a nested transaction and the key of a put.
+/// Converts etcd's response. That response contains neither a nested transaction's revision nor a
+/// put's key.
 fn answered(done: pb::TxnResponse, revision: u64, txn: &Txn) -> Option<TxnReply> {
     let all = |kvs: Vec<KeyValue>| kvs.into_iter().map(version).collect();
     let result = |(result, op): (pb::ResponseOp, &Op)| {

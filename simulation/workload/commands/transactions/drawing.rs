@@ -1,4 +1,4 @@
-//! Draws the contents of a transaction.
+//! Generates random transactions.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ pub(super) enum Way {
     Etcd,
 }
 
-/// The keys of all transactions. They are few, so that transactions conflict. Some are nested, so
-/// that paths have children.
+/// The keys that all transactions use. There are few keys, so that transactions conflict. Some keys
+/// are nested, so that paths have children.
 const KEYS: [&str; 7] = ["t/0", "t/0/a", "t/0/a/b", "t/1", "t/2/a", "t/2/b", "t/3"];
 /// Paths with children.
 const PATHS: [&str; 3] = ["t", "t/0", "t/2"];
@@ -36,14 +36,14 @@ pub(super) struct Drawing<'a> {
     way: Way,
     session: Option<SessionId>,
     known: &'a BTreeMap<Bytes, KeyVersion>,
-    /// The keys that this transaction doesn't write so far.
+    /// The keys that this transaction doesn't write yet.
     free: Vec<Bytes>,
     reads: bool,
 }
 
 impl<'a> Drawing<'a> {
-    /// Starts to draw a transaction for a client with this session, which has seen the keys
-    /// `known`. With `reads`, the transaction writes nothing.
+    /// Starts to generate a transaction for a client that has this session and has seen the keys in
+    /// `known`. If `reads` is true, the transaction is read-only.
     pub(super) fn new(
         worker: &'a mut Worker,
         way: Way,
@@ -77,8 +77,8 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// Draws a key that this transaction doesn't write yet. Rarely draws any key instead, to test
-    /// that a transaction which writes a key twice is refused.
+    /// Draws a key that this transaction doesn't write yet. Occasionally draws from all keys
+    /// instead, to test that the cluster refuses a transaction that writes a key twice.
     fn key(&mut self) -> Bytes {
         let free = self.free.len();
         if free == 0 || self.worker.chance(0.03) {
@@ -105,8 +105,8 @@ impl<'a> Drawing<'a> {
 
     fn delete(&mut self) -> Delete {
         let span = match self.worker.chance(0.15) {
-            // Delete a range only as the transaction's sole write, since it could overlap any
-            // other.
+            // Delete a range only as the transaction's sole write, since the range could overlap
+            // any other write.
             true if self.free.len() == KEYS.len() => {
                 self.free.clear();
                 self.span()
@@ -120,8 +120,8 @@ impl<'a> Drawing<'a> {
         let (one, other) = (key(self.worker.below(KEYS.len())), key(self.worker.below(KEYS.len())));
         match self.worker.below(6) {
             0 => Span::Key(one),
-            // Half of these ranges are empty. Our own client isn't given those, since its API
-            // refuses them.
+            // Half of these ranges are empty. Don't give empty ranges to our own client, since its
+            // API refuses them.
             1 | 2 if self.way != Way::Client || one < other => Span::Between { start: one, end: other },
             3 => Span::From(one),
             _ => Span::Prefix("t/".into()),
@@ -163,7 +163,7 @@ impl<'a> Drawing<'a> {
         self.worker.seen().saturating_sub(behind).max(1)
     }
 
-    /// Draws a comparison. It usually matches the keys as they were last read, so that it can
+    /// Draws a comparison. It usually expects what the client last read, so that the comparison can
     /// succeed.
     fn compare(&mut self) -> Compare {
         let known = self.known.len();

@@ -1,6 +1,6 @@
 //! Runs [random](drawing) transactions with every feature of the core: nesting, ranges, recreated
-//! keys and sequential names. They go through a server's service, our own client or etcd's API,
-//! each with the features that it supports.
+//! keys and sequential names. Each transaction goes through a server's service, our own client or
+//! etcd's API, and uses only the features that this API supports.
 
 mod by_client;
 mod by_etcd;

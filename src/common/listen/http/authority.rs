@@ -1,13 +1,14 @@
-//! Treats an HTTP/2 request with an unparsable `:authority` as a request without one.
+//! Treats an HTTP/2 request with an unparsable `:authority` as if it had no `:authority`.
 //!
-//! Clients put their configured target there: several addresses, a URL, a socket's path, or
-//! `#initially=[http://10.0.0.1:2379]` (etcd's Go client 3.5.0). Go's and Java's servers accept
-//! that. `h2` resets such a stream before we see the request, and has no option to allow it. So
-//! [`Readable`] replaces the value with [`NONE`] in the bytes that `h2` is about to read.
+//! Clients copy their configured target into `:authority`. That may be several addresses, a URL, a
+//! socket's path, or `#initially=[http://10.0.0.1:2379]` (etcd's Go client 3.5.0). Go's and Java's
+//! servers accept such values. `h2` resets the stream before we see the request, and has no option
+//! to be lenient. So [`Readable`] replaces the value with [`NONE`] in the bytes that `h2` is about
+//! to read.
 //!
-//! The HPACK table in `h2` must stay in step with the client's, because later requests refer to
-//! fields by their index. So we never add or remove a field, and only shorten its value. The
-//! decoder then evicts a field later than the encoder does, which is harmless.
+//! The HPACK table in `h2` must stay in step with the client's table, because later requests refer
+//! to fields by their index. So we never add or remove a field. We only shorten the field's value.
+//! As a result, `h2` may evict fields from its table later than the client does, which is harmless.
 
 use std::{
     io,
@@ -32,7 +33,7 @@ const FRAME_HEAD_BYTES: usize = 9;
 /// The largest frame that `h2` accepts.
 const FRAME_BYTES_MAX: usize = 16 << 10;
 
-/// The type of the frame that begins a request, and its flags.
+/// The type of the frame that begins a request, followed by that frame's flags.
 const HEADERS: u8 = 1;
 const PADDED: u8 = 0x8;
 const HAS_PRIORITY: u8 = 0x20;
@@ -52,8 +53,8 @@ pub fn without_none<B>(mut request: Request<B>) -> Request<B> {
     request
 }
 
-/// Wraps an HTTP/2 connection, so that `h2` can parse every authority. It copies bytes only if a
-/// frame arrives in parts or must be changed.
+/// Wraps an HTTP/2 connection, so that `h2` can parse every authority. The wrapper copies bytes
+/// only if a frame arrives in parts or must be changed.
 pub struct Readable<C> {
     connection: C,
     /// The number of bytes to pass through unchanged before the next frame starts.
@@ -70,8 +71,8 @@ impl<C> Readable<C> {
         Self { connection, pass: PREFACE_BYTES, held: BytesMut::new(), ready: BytesMut::new() }
     }
 
-    /// Returns how many of these bytes can be passed on unchanged. It stops at a frame that is
-    /// incomplete or must be rewritten.
+    /// Returns how many of these bytes can be passed on unchanged. The count stops before the first
+    /// frame that is incomplete or must be rewritten.
     fn passes(&mut self, bytes: &[u8]) -> usize {
         let mut at = 0;
         loop {
@@ -173,8 +174,9 @@ enum Frame {
 struct Value {
     start: usize,
     end: usize,
-    /// Whether the field is just an index into HPACK's static table, which stands for `:authority`
-    /// with an empty value. The replacement must then include the name.
+    /// Whether the field is just an index into HPACK's static table, where it stands for
+    /// `:authority` with an empty value. The replacement must then encode the field's name as well
+    /// as its value.
     with_name: bool,
 }
 
@@ -276,7 +278,8 @@ impl Fields<'_> {
     }
 }
 
-/// HPACK's canonical Huffman code: the characters of each code length, in the order of their codes.
+/// HPACK's canonical Huffman code: for each code length, the characters with a code of that length,
+/// sorted by code.
 const CODE: [&[u8]; 16] = [
     b"",
     b"",
@@ -296,8 +299,8 @@ const CODE: [&[u8]; 16] = [
     b"<`{",
 ];
 
-/// Decodes a Huffman-coded string. Returns `None` if it has a character that `CODE` omits, since no
-/// valid authority has one.
+/// Decodes a Huffman-coded string. Returns `None` if the string has a character that `CODE` omits,
+/// since no valid authority contains such a character.
 fn decode(coded: &[u8]) -> Option<Vec<u8>> {
     let mut bits = coded.iter().flat_map(|byte| (0..8).rev().map(move |at| usize::from(byte >> at & 1)));
     let mut text = Vec::with_capacity(coded.len() * 8 / 5);

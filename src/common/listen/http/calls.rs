@@ -1,8 +1,9 @@
 //! The open calls of a connection, which run inside the connection's task.
 //!
-//! If each call were a task, a connection with thousands of calls would get thousands of turns for
-//! each turn of another connection. Here the connections take turns. Each turn polls a bounded
-//! number of calls, and its answers leave in one write.
+//! If each call were its own task, a connection with thousands of calls would be scheduled
+//! thousands of times as often as a connection with one call. Instead, the connections take turns.
+//! In each turn, a connection polls a bounded number of calls, and sends their answers in one
+//! write.
 
 use std::{
     future::Future,
@@ -75,8 +76,8 @@ impl Future for Call {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Kind> {
         let left = self.left.load(Ordering::Relaxed);
         if left == 0 {
-            // `FuturesUnordered` yields after two futures have woken themselves, which ends the
-            // turn.
+            // Wake this call again. `FuturesUnordered` yields to the runtime after two futures have
+            // woken themselves, and that ends the connection's turn.
             context.waker().wake_by_ref();
             return Poll::Pending;
         }

@@ -73,14 +73,14 @@ where
     F: Future<Output = Answer> + 'static,
 {
     /// Classifies a request as short or long-lived. Every plain HTTP request counts as long-lived,
-    /// because it may be holding a lock.
+    /// because such a request may stay open to hold a lock.
     fn kind<B>(&self, request: &Request<B>) -> Kind {
         let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
         if is_short { Kind::Short } else { Kind::LongLived }
     }
 
-    /// Routes an HTTP/2 request to its handler. gRPC is served only over HTTP/2, which browsers use
-    /// only with TLS, so a web page can't reach gRPC through DNS rebinding.
+    /// Routes an HTTP/2 request to its handler. gRPC is served only over HTTP/2, and browsers use
+    /// HTTP/2 only with TLS. So a web page can't reach gRPC through DNS rebinding.
     fn answer(
         &self,
         mut request: Request<RequestBody>,
@@ -135,7 +135,8 @@ fn too_many() -> Status {
     ))
 }
 
-/// Serves an HTTP/2 connection until it ends. When the server closes, open calls may finish.
+/// Serves an HTTP/2 connection until it ends. When the server shuts down, open calls are allowed to
+/// finish.
 pub async fn run<C, F>(mut connection: Connection, answers: Answers<C>, closing: Stopping) -> Result<(), h2::Error>
 where
     C: Fn(Request<RequestBody>) -> F + 'static,
@@ -201,7 +202,7 @@ pub async fn run_http1(
     requests: Router,
     closing: Stopping,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    // Use TCP keepalive to detect a dead client. HTTP/2 has pings instead.
+    // Use TCP keepalive to detect a dead client. Only HTTP/1.1 needs this, since HTTP/2 has pings.
     watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
     let client = Client::of(&connection);
     let service =

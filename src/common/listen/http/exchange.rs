@@ -172,8 +172,8 @@ async fn send_begun(mut respond: SendResponse<Bytes>, outcome: BoxFuture<'static
         }
         Some(Err(status)) => {
             let mut trailers = HeaderMap::new();
-            // Ignore the error: at worst, the trailers lack parts of the status that aren't valid
-            // in a header.
+            // Ignore the error. At worst, the trailers omit those parts of the status that can't be
+            // encoded in a header.
             let _ = status.add_header(&mut trailers);
             stream.send_trailers(trailers)
         }

@@ -1,5 +1,6 @@
-//! Gives HTTP/1.1 connections two timeouts, where `hyper` has one. A client may idle for long
-//! between requests, but must finish a request's headers soon after it has begun them.
+//! Gives HTTP/1.1 connections two timeouts in place of the single timeout in `hyper`. A client may
+//! stay idle for a long time between requests. But once it starts to send a request's headers, it
+//! must finish them quickly.
 
 use std::{
     future::Future,
@@ -16,8 +17,8 @@ use crate::{incoming::LastHeard, limits::HEADERS_TIMEOUT};
 /// Tells `hyper` when to give up waiting for the head of a request.
 pub struct HeadTimer {
     heard: LastHeard,
-    /// Whether the first request is still to be timed. That request has already begun, because a
-    /// connection is only served once its first bytes have arrived.
+    /// True until the timeout for the connection's first request has been created. That request has
+    /// already begun, because a connection is only served once its first bytes have arrived.
     is_first: AtomicBool,
 }
 
@@ -50,8 +51,8 @@ impl Timer for HeadTimer {
     }
 }
 
-/// The timeout for one request's headers. `hyper` polls it whenever bytes arrive while the headers
-/// are still incomplete.
+/// The timeout for one request's headers. `hyper` polls this timeout whenever bytes arrive while
+/// the headers are still incomplete.
 struct Head {
     heard: LastHeard,
     since: tokio::time::Instant,

@@ -1,11 +1,12 @@
-//! Serves the client port's HTTP connections, each with all of its calls in one task.
+//! Serves the client port's HTTP connections, over HTTP/1.1 or HTTP/2. Each connection runs all of
+//! its calls in one task.
 //!
-//! It serves both HTTP/1.1 and HTTP/2. Requests with gRPC's content type go to `calls`. All others
-//! go to a router, to which [the protocols add their routes](Answers::requests).
+//! Requests with gRPC's content type go to `calls`. All other requests go to a router, to which
+//! [the protocols add their routes](Answers::requests).
 //!
 //! HTTP/2 uses `h2` directly: [`connection`] accepts requests, and [`exchange`] sends their
-//! answers. [Unary] calls bypass the routers, codecs and bodies that only streams need; each
-//! protocol has a table of its frequent ones.
+//! answers. [Unary] calls bypass the routers, codecs and bodies that only streams need. For this
+//! fast path, each protocol has a table of its frequent unary calls.
 //!
 //! [Unary]: unary::Unary
 
@@ -32,9 +33,10 @@ use crate::Connection;
 /// The first bytes from an HTTP/2 client. No HTTP/1.1 method begins with them.
 const BEGINNING: &[u8] = b"PRI";
 
-/// Accepts and serves connections until `closing`. Then it accepts no more connections or calls,
-/// and returns when the open ones have ended. Dropping the future cuts them off. `link` serves a
-/// whole [link](Connection::is_link).
+/// Accepts and serves connections until `closing` is raised. After that, accepts no more
+/// connections or calls, and returns when the open connections have ended. Dropping the future
+/// closes them at once. The callback `link` serves each connection that is a
+/// [link](Connection::is_link).
 pub async fn serve<C, F, L>(
     incoming: impl Stream<Item = std::io::Result<Connection>>,
     answers: Answers<C>,

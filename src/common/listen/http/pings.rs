@@ -1,5 +1,5 @@
-//! Detects a dead HTTP/2 client: pings it after a silence, and gives up if it doesn't answer in
-//! time.
+//! Detects a dead HTTP/2 client: pings a client that has been silent, and gives up if the client
+//! doesn't answer in time.
 
 use std::{
     future::Future,

@@ -28,7 +28,7 @@ impl<C> Default for Unary<C> {
 }
 
 impl<C: Send + 'static> Unary<C> {
-    /// Adds a method. The metadata of its responses isn't sent.
+    /// Adds a method. Any metadata that its handler sets on a response isn't sent.
     #[must_use]
     pub fn with<M, A, F>(
         mut self,
@@ -58,8 +58,8 @@ impl<C: Send + 'static> Unary<C> {
         self.0.keys().copied()
     }
 
-    /// Looks up a request's method. Returns `None` for compressed requests, which this path can't
-    /// read.
+    /// Looks up a request's method. Returns `None` for compressed requests, which the handlers in
+    /// this table can't read.
     pub fn method(&self, request: &Request<RequestBody>) -> Option<&Method<C>> {
         let method = self.0.get(request.uri().path())?;
         request.headers().get(ENCODING).is_none_or(|encoding| encoding == "identity").then_some(method)
@@ -76,7 +76,7 @@ async fn read(mut body: RequestBody) -> Result<Bytes, Status> {
     message.complete()
 }
 
-/// Buffers the bytes of a message until it is complete.
+/// Buffers the bytes of a message until the message is complete.
 #[derive(Default)]
 struct Incomplete(BytesMut);
 

@@ -151,7 +151,8 @@ impl Keys {
     }
 
     /// Finds the lock and election keys of etcd clients, and returns them as claims. Such a key is
-    /// `NAME/LEASE`, bound to that lease. Its create revision is its position in the queue.
+    /// named `NAME/LEASE`, and is bound to the lease in its name. The key's create revision
+    /// determines its position in the queue.
     fn claims(&self, wall_ms: u64) -> Vec<Record> {
         let mut claims = BTreeMap::new();
         for stored in self.living.values().filter(|stored| stored.lease > 0) {

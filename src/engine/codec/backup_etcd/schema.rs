@@ -38,7 +38,8 @@ pub const ROOT: &str = "root";
 pub const PLACE_BYTES: usize = 17;
 const TOMBSTONE: u8 = b't';
 
-/// Builds a change's key in the `key` bucket: its revision, and its index within the revision.
+/// Builds the key under which the `key` bucket stores a change. It consists of the change's
+/// revision and the change's index within that revision.
 pub fn place(revision: Revision, number: u64) -> [u8; PLACE_BYTES] {
     let mut place = [b'_'; PLACE_BYTES];
     place[..8].copy_from_slice(&revision.to_be_bytes());
@@ -162,7 +163,8 @@ const READ: i32 = 0;
 const WRITE: i32 = 1;
 const BOTH: i32 = 2;
 
-/// The `range_end` of an unbounded range. A range that also starts with this key covers all keys.
+/// The `range_end` of an unbounded range. A range that also starts with this byte string covers all
+/// keys.
 const NO_END: &[u8] = b"\0";
 
 impl From<&Role> for StoredRole {

@@ -21,8 +21,8 @@ use crate::{
 /// The approximate size of each part of a streamed snapshot.
 const PART_BYTES: usize = 256 << 10;
 
-/// A snapshot that is ready to be streamed. It shares the state's memory, and needs up to 32 more
-/// bytes per key.
+/// A snapshot that is ready to be streamed. It shares its keys and values with the state, and needs
+/// at most 32 bytes of extra memory per key.
 pub struct Snapshot {
     database: Layout,
     state: State,
@@ -95,7 +95,7 @@ impl Snapshot {
         })
     }
 
-    /// Encodes the records that etcd can't represent, which follow the database.
+    /// Encodes the records that etcd can't represent, which are appended after the database.
     fn rest(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> + Send + '_ {
         let mut frames = Some(backup::begin(self.origin.clone(), &self.state));
         let mut records = gathered(&self.beside_keys);
@@ -184,8 +184,9 @@ struct Keys {
 }
 
 impl Keys {
-    /// Whether the newest revision left no live key. The snapshot then includes a tombstone at that
-    /// revision, so that etcd's tools report the right revision.
+    /// Whether no live key was written in the newest revision, for example because that revision
+    /// only deleted keys. The snapshot then includes a tombstone at that revision, so that etcd's
+    /// tools report the right revision.
     fn ends_with_deletion(&self) -> bool {
         let last = self.keys.len().checked_sub(1).and_then(|last| self.keys.get(last));
         last.is_none_or(|last| last.mod_revision < self.newest)

@@ -39,8 +39,9 @@ impl AccessChange {
 }
 
 impl Rules {
-    /// Returns the rules after a change, or refuses if it names an unknown user or role. The rules
-    /// store copies, because a slice of a message would keep the whole message in memory.
+    /// Returns the rules after a change, or a refusal if the change names an unknown user or role.
+    /// The rules store copies of the change's bytes, because a slice of a message would keep the
+    /// whole message in memory.
     pub fn changed(&self, change: &AccessChange) -> Result<Self, Refusal> {
         let mut rules = self.clone();
         rules.revision += 1;
@@ -77,8 +78,8 @@ impl Rules {
 }
 
 impl Step<'_> {
-    /// Applies an access change. Refuses it if it would leave no admin under enforced rules, or if
-    /// a caller who isn't an admin turns enforcement on.
+    /// Applies an access change. Refuses a change that would leave no admin while rules are
+    /// enforced. Also refuses to turn enforcement on for a caller who isn't an admin.
     pub fn change_access(&mut self, change: &AccessChange, by: Option<&Caller>) -> Result<Reply, Refusal> {
         let rules = self.state.rules.changed(change)?;
         let turns_on = rules.enforced && !self.state.rules.enforced;

@@ -7,8 +7,8 @@ use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
 use crate::state::State;
 
-/// A principal's permissions, whether or not rules are enforced. They stay valid until the rules
-/// change, so callers can cache them across requests.
+/// A principal's permissions, whether or not rules are enforced. The permissions stay valid until
+/// the rules change, so callers can cache them across requests.
 #[derive(Clone, Debug, Default)]
 pub struct Grants {
     /// The revision of the rules that these permissions come from. Put it in

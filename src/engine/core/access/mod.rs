@@ -1,12 +1,15 @@
-//! Access control: users, roles and their rules. They are stored apart from keys, so deleting all
-//! keys leaves them, and reading all keys doesn't reveal them.
+//! Access control: users, roles and their rules. These are stored separately from the keys, so
+//! deleting or reading all keys doesn't touch them.
 //!
-//! The state stores the rules, and reports what a principal [may do](Grants). The member that knows
-//! the caller authorizes a request before proposing it. The request names the revision of the rules
-//! that allowed it ([`Caller`]), and the state refuses it if they have changed since. So no request
-//! runs after the change that forbade it. The state itself decides only which sessions a caller may
-//! act for, because it knows all sessions. Rules are stored and shown even while they aren't
-//! enforced.
+//! The state stores the rules, and reports what a principal [may do](Grants). The member that
+//! receives a request authorizes it before proposing it. The request carries the revision of the
+//! rules that allowed it ([`Caller`]). If the rules have changed since that revision, the state
+//! refuses the request. So a request is never applied after a change that forbids it.
+//!
+//! The state itself makes only one authorization decision: which sessions a caller may act for. It
+//! makes that decision because it knows all sessions.
+//!
+//! Rules are stored and can be listed even while they aren't enforced.
 
 mod change;
 mod grants;
@@ -41,7 +44,7 @@ pub struct Allowed {
 pub struct AllowedAnswer {
     /// Whether access is allowed: the principal has the rights, or rules aren't enforced.
     pub allowed: bool,
-    /// The revision of the rules that decided. Put it in [`Caller::rules`].
+    /// The revision of the rules on which this answer is based. Put it in [`Caller::rules`].
     pub rules: u64,
 }
 

@@ -70,7 +70,7 @@ pub enum AccessChange {
     DeleteUser(String),
     /// Add a role, or replace the one with this name.
     PutRole(Role),
-    /// Remove a role, also from all users.
+    /// Remove a role, and take it away from every user that has it.
     DeleteRole(String),
     /// Turn enforcement of the rules on or off.
     Enforce(bool),

@@ -1,5 +1,5 @@
-//! Decides which callers may act for a session. Knowing a session's id grants nothing, since every
-//! reader can see it.
+//! Decides which callers may act for a session. Knowing a session's id isn't enough, since every
+//! reader can see session ids.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub struct SessionOwner(pub SessionId);
 pub struct SessionOwnerAnswer {
     /// The user's name; empty if anonymous.
     pub principal: Arc<str>,
-    /// The session's kind, which determines which callers may act for it.
+    /// The session's kind, which determines which callers may act for the session.
     pub kind: SessionKind,
 }
 
@@ -57,9 +57,9 @@ impl State {
     /// Checks that the caller may act for the sessions that the request names.
     pub(crate) fn admit_principal(&self, request: &Request) -> Result<(), Refusal> {
         let Some(Caller { principal, .. }) = &request.by else {
-            // A request without a caller is either a member's own, or comes from a member that
-            // didn't know yet that rules are enforced. Refuse the latter, so that it is authorized
-            // again.
+            // A request without a caller is one of two things: a member's own request, or a
+            // client's request from a member that didn't know yet that rules are enforced. Refuse
+            // the client's request, so that the member authorizes it and tries again.
             let rules = self.rules.revision;
             return if is_members_own(&request.command) { Ok(()) } else { Err(Refusal::RulesChanged { rules }) };
         };
@@ -85,7 +85,8 @@ impl State {
 
     /// Whether a principal may act for a session. `changes_lifetime` is true if the action changes
     /// the session's lifetime (renew or close), and false if it only binds keys to the session.
-    /// From level 3 on, both need the same right if the session is another user's lease.
+    /// From feature level 3 on, if the session is another user's lease, both kinds of action
+    /// require the right to write all of the session's keys.
     fn acts_for(&self, principal: &str, id: SessionId, changes_lifetime: bool) -> bool {
         let Some(session) = self.sessions.get(id) else { return true };
         let is_foreign = self.level >= LEVEL_TREE && *session.principal != *principal;
@@ -108,7 +109,8 @@ impl State {
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,
-        // A member sends this release itself, to withdraw an abandoned wait.
+        // A member sends this release itself, to withdraw the claim of a caller that has stopped
+        // waiting.
         Command::Release { which, .. } => matches!(which, Which::Attempt { .. }),
         _ => false,
     }
