@@ -1,6 +1,7 @@
-//! Logs slow requests, with a breakdown of their time.
+//! Logs slow requests, with a breakdown of where the time went.
 //!
-//! Waiting for a lock doesn't count as slow; only the writes that it involves can.
+//! Time spent waiting for a lock never counts as slow. The writes that a lock call makes are timed
+//! like any other write.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering},
@@ -38,7 +39,7 @@ struct Said {
 pub enum Way {
     /// This member, as the leader. Holds the entry's index.
     Here(u64),
-    /// Another member, the leader with this id.
+    /// Another member, which is the leader. Holds the leader's id.
     There(u64),
 }
 
@@ -53,8 +54,8 @@ impl SlowLog {
         limit_ms > 0 && time > Duration::from_millis(limit_ms)
     }
 
-    /// Logs a write if it was slow. `queue` is its wait before the proposal, and `commit` the time
-    /// from then until it was applied.
+    /// Logs a write if it was slow. `queue` is how long the write waited to be proposed, and
+    /// `commit` is the time from the proposal until the write was applied.
     pub fn write(&self, requests: &[Request], queue: Duration, commit: Duration, way: Way) {
         if !self.is_slow(queue + commit) {
             return;
@@ -76,8 +77,8 @@ impl SlowLog {
         }
     }
 
-    /// Logs a linearizable read if it was slow. `confirm` is its wait for the read index, and
-    /// `apply` its wait until that was applied.
+    /// Logs a linearizable read if it was slow. `confirm` is how long the read waited for the read
+    /// index, and `apply` is how long it then waited for this member to apply that index.
     pub fn read(&self, confirm: Duration, apply: Duration) {
         if self.is_slow(confirm + apply)
             && let Some(left_out) = self.turn(Instant::now())
@@ -87,8 +88,8 @@ impl SlowLog {
         }
     }
 
-    /// If another line may be logged now, returns the number of lines suppressed since the last
-    /// one.
+    /// Returns the number of lines suppressed since the last logged line, or `None` if the rate
+    /// limit allows no line now.
     fn turn(&self, now: Instant) -> Option<u64> {
         let mut said = self.said.lock();
         if said.since.is_none_or(|since| now - since >= Duration::from_secs(1)) {

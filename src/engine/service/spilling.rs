@@ -1,8 +1,8 @@
-//! Writes versions that were replaced a while ago to files, so that history takes little memory:
-//! see [`ringfence_core::spill`], and `docs/decisions/history-leaves-memory.md`.
+//! Spills old versions of keys from memory to files, so that history takes little memory. See
+//! [`ringfence_core::spill`] and `docs/decisions/history-leaves-memory.md`.
 //!
-//! The files are unnamed and vanish with the process, since snapshots and the log hold the history.
-//! If the disk is full, the versions stay in memory.
+//! The files are unnamed and vanish when the process exits. That is safe, because snapshots and the
+//! log also hold the history. If the disk is full, the versions stay in memory.
 
 use std::{collections::VecDeque, fs::File, io, os::unix::fs::FileExt, path::PathBuf, sync::Arc, time::Duration};
 
@@ -16,8 +16,8 @@ use tokio::time::sleep;
 
 /// The interval between checks for versions to spill.
 const POLL_EVERY: Duration = Duration::from_secs(1);
-/// The number of polls for which replaced versions stay in memory. Watches rarely lag further than
-/// that; one that does reads the versions back from disk one by one.
+/// The number of polls for which a replaced version stays in memory. Watches rarely lag further
+/// than that. A watch that does must read the versions back from disk one by one.
 const POLLS_IN_MEMORY: usize = 3;
 /// Maximum number of revisions spilled per poll. While writes arrive faster than this, nothing is
 /// spilled: history is compacted soon anyway, and the writes need the CPU.
@@ -25,11 +25,12 @@ const REVISIONS_MAX: usize = 4096;
 /// Approximate maximum bytes spilled per poll. The limit bounds the buffer that they are copied
 /// into.
 const BYTES_MAX: usize = 4 << 20;
-/// The number of versions dropped from memory per step. A step blocks applying for a tenth of a
-/// millisecond.
+/// The number of versions dropped from memory per step. Each step keeps the replica from applying
+/// entries for a tenth of a millisecond.
 const VERSIONS_PER_STEP: usize = 64;
-/// Versions with smaller values stay in memory, since a reference to the file would take nearly as
-/// much. The simulation spills everything, because all its values are small.
+/// A version whose value has fewer bytes than this stays in memory, since a reference to the file
+/// would take nearly as much memory. The simulation spills everything, because all its values are
+/// small.
 const VALUE_BYTES_MIN: usize = if cfg!(madsim) { 1 } else { 64 };
 /// The history is split over about this many files. A file is closed once all its versions are
 /// compacted.
@@ -78,20 +79,21 @@ impl Spills {
         Ok((file, at))
     }
 
-    /// Closes the files that no state needs any more. Freeing their space takes time, so it must
-    /// not happen while an entry is applied.
+    /// Closes the files that no copy of the state refers to any more. Freeing a file's disk space
+    /// is slow, so it must not happen while an entry is being applied.
     fn close_old(&mut self) {
         let newest = self.files.pop();
         self.files.retain(|file| Arc::strong_count(file) > 1);
         self.files.extend(newest);
     }
 
-    /// Writes the versions replaced up to this revision, if there are any. Blocks.
+    /// Writes to disk the versions that were replaced at or before revision `upto`, if there are
+    /// any. Blocks.
     fn spill(&mut self, replica: &Replica, upto: Revision) -> io::Result<Option<SpilledBatch>> {
         let limits =
             SpillLimits { upto, revisions_max: REVISIONS_MAX, bytes_max: BYTES_MAX, value_bytes_min: VALUE_BYTES_MIN };
-        // Drop the state's clone before waiting for the disk: while it lives, every write to the
-        // state must copy the map nodes that they share.
+        // Drop the clone of the state before waiting for the disk. While the clone exists, every
+        // write must copy the map nodes that the state shares with the clone.
         let replaced = replica.state().1.replaced(&limits);
         let Some(replaced) = replaced else { return Ok(None) };
         let (spill, offset) = self.write(replaced.bytes())?;

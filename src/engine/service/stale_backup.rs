@@ -1,4 +1,4 @@
-//! The state for a backup on a member that has no leader.
+//! Provides the state for a backup when this member has no leader.
 
 use ringfence_core::{State, query::Stats};
 

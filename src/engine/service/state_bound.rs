@@ -1,10 +1,10 @@
-//! The limit on the state's memory: the lowest limit of any member.
+//! The limit on the state's memory, which is the lowest limit of any member.
 //!
-//! Every member holds the whole state, so one runaway writer could exhaust the memory of all of
-//! them. Each member takes its own limit from its configuration or its memory, and polls the others
-//! for theirs. The leader refuses writes that would grow the state beyond the lowest limit; see
-//! `proposer/quota.rs`. A member that is down counts with its last known limit. An older member
-//! reports none, and doesn't count.
+//! Every member holds the whole state, so one runaway writer could exhaust every member's memory.
+//! Each member takes its own limit from its configuration or derives it from its memory size, and
+//! polls the other members for their limits. The leader refuses writes that would grow the state
+//! beyond the lowest limit; see `proposer/quota.rs`. For a member that is down, its last known
+//! limit is used. A member that runs an older version reports no limit, and is ignored.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -49,8 +49,8 @@ pub struct StateBound {
 }
 
 impl StateBound {
-    /// Starts with the limit of the member `id`: the configured one, or else one derived from its
-    /// memory. If neither is known, it has no limit.
+    /// Creates the table with only the limit of this member, `id`. That limit is `configured`, or
+    /// else is derived from the memory size. If neither is known, this member has no limit.
     pub fn new(id: u64, configured: Option<u64>, history_bytes: u64) -> Self {
         let own = configured.or_else(|| memory::limit().map(|memory| bearable(memory, history_bytes)));
         let own = own.map(|limit| (id, limit));
@@ -74,7 +74,8 @@ impl StateBound {
 
     /// Asks the other members for their limits, until the server stops.
     pub async fn follow(self, node: Arc<dyn Membership>, stopping: Stopping) {
-        // A member without a limit of its own doesn't poll. That is the default in the simulation.
+        // A member without a limit of its own doesn't poll. In the simulation, members have no
+        // limit by default.
         if self.own.is_none() {
             return;
         }

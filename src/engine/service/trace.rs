@@ -2,8 +2,8 @@
 //!
 //! A caller names its trace in a W3C `traceparent` header. If the trace is sampled, each
 //! [`TraceSpan`] is emitted once, when it ends, as a [`tracing`] event with the target [`SPANS`].
-//! The subscriber decides what to do with it; `ringfenced` sends it to a collector. Without a
-//! subscriber or a trace, nothing is recorded.
+//! The subscriber decides what to do with the event; `ringfenced` sends it to a collector. Without
+//! a subscriber or a trace, nothing is recorded.
 
 use std::{
     collections::VecDeque,
@@ -20,9 +20,9 @@ use ringfence_core::Token;
 use ringfence_metrics::{APPLIED, Outcome, SPANS_DROPPED, SYNCED};
 use tracing::Level;
 
-/// The target of span events. Every span has the fields `trace`, `span`, `parent`, `name`,
-/// `begun_ns`, `ended_ns` and `error`, and `state` holds the caller's `tracestate`. Other fields
-/// depend on the span.
+/// The `tracing` target of span events. Every event has the fields `trace`, `span`, `parent`,
+/// `name`, `begun_ns`, `ended_ns` and `error`. The field `state` holds the caller's `tracestate`.
+/// Other fields depend on the kind of span.
 pub const SPANS: &str = "ringfence::spans";
 
 /// Maximum number of traced requests per second on one member. The limit keeps the cost of tracing
@@ -64,7 +64,7 @@ const STATES_MAX: usize = 4096;
 static STATES: Mutex<(u64, VecDeque<Arc<str>>)> = Mutex::new((1, VecDeque::new()));
 
 impl State {
-    /// Stores a `tracestate` list, dropping members from its end until it fits.
+    /// Stores a `tracestate` header, dropping list entries from its end until it fits.
     fn keep(mut list: &str) -> Self {
         while list.len() > STATE_BYTES_MAX {
             list = list.rsplit_once(',').map_or("", |(rest, _)| rest);
@@ -192,8 +192,8 @@ impl TraceSpan {
         emit!(&self, "write", Instant::now(), error = error.as_deref());
     }
 
-    /// Records the queue, commit and apply spans of a write. `left` is when it left the queue,
-    /// `commit` the time from then until it was applied, and `entry` its log index.
+    /// Records the queue, commit and apply spans of a write. `left` is when the write left the
+    /// queue, `commit` is the time from then until it was applied, and `entry` is its log index.
     pub fn record_entry(&self, left: Instant, commit: Duration, entry: u64) {
         let done = left + commit;
         // The write returned as soon as its entry was applied, so subtract the apply time to get
@@ -221,8 +221,8 @@ impl TraceSpan {
     }
 
     /// Records the wait for a lock or an election. `token` is set if the claim was granted.
-    /// `behind` lists the tokens that were ahead in the queue, which identify the spans of the
-    /// earlier holders.
+    /// `behind` lists the tokens of the claims that were ahead in the queue, so that the earlier
+    /// holders' spans can be found.
     pub fn record_claim(self, name: &[u8], token: Option<Token>, behind: &[Token], error: Option<&dyn fmt::Display>) {
         let behind = (!behind.is_empty()).then(|| behind.iter().map(Token::to_string).collect::<Vec<_>>().join(" "));
         let (error, lock) = (error.map(ToString::to_string), String::from_utf8_lossy(name));

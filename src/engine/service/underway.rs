@@ -1,15 +1,15 @@
 //! Tells the transport when a write may have taken effect.
 //!
 //! If a connection breaks before the response has begun, client libraries retry the call, even
-//! though it may have succeeded. So for a write that must not be sent twice, the transport begins
-//! the response as soon as the write may take effect.
+//! though the call may have succeeded. So for a write that must not be sent twice, the transport
+//! begins the response as soon as the write may take effect.
 
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
-/// A flag for one call: its write may have taken effect. Clones share the flag.
+/// A flag that is set once a call's write may have taken effect. Clones share the flag.
 #[derive(Clone, Debug, Default)]
 pub struct Underway(Arc<AtomicBool>);
 

@@ -1,13 +1,13 @@
-//! Counts the keys and bytes where each user may write, for the quotas on them.
+//! Counts each user's keys and bytes, for the storage quotas.
 //!
-//! Keys don't record their writer. So a user's usage is everything in the key ranges that its roles
-//! let it write. The boundaries of all rules cut the keys into sections, each change is counted in
-//! its section as it is applied, and a user's usage is the sum of its sections. It is exact on each
-//! member, and a write costs one lookup, however many users have roles. All keys are counted at the
-//! start, and whenever the boundaries change.
+//! Keys don't record their writer. So a user's usage is everything in the key ranges that the user
+//! may write. The range boundaries of all access rules cut the key space into sections. Each
+//! applied change is counted in its section, and a user's usage is the sum of the sections that the
+//! user may write. The counts are exact on each member, and a write costs one lookup, however many
+//! users there are. All keys are recounted at startup, and whenever the boundaries change.
 //!
-//! A node's ACL counts with its key. Claims of locks and elections don't count, so that a user who
-//! has used up its quota can still coordinate.
+//! A node's ACL is counted as part of the node's key. Claims of locks and elections aren't counted,
+//! so a user whose quota is used up can still take locks.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -39,7 +39,8 @@ const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
 
-/// A number of keys, and the bytes of their names, values and ACLs. It can also be a difference.
+/// A number of keys, and the bytes of their names, values and ACLs. It can also be the difference
+/// between two amounts, and so be negative.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
     pub keys: i64,
@@ -95,8 +96,8 @@ impl Amount {
     }
 
     /// Returns the usage that the requests would add, by applying them to a clone of the state.
-    /// `None` if the state hasn't applied an earlier write of their connection yet, so that the
-    /// trial run fails.
+    /// Returns `None` if this dry run fails because the state hasn't yet applied an earlier write
+    /// from the same connection.
     fn added_to(state: &State, requests: &[Request]) -> Option<Self> {
         let mut state = state.clone();
         let outcome = state.apply(&Entry { requests: requests.to_vec(), ..Entry::default() });
@@ -136,7 +137,8 @@ struct Sections {
     rules: u64,
     /// Each section's usage, by its first key.
     amounts: BTreeMap<Bytes, Amount>,
-    /// A cache of each user's sections, with the revision of the rules that it is valid for.
+    /// A cache of the sections that each user may write. Each entry has the revision of the access
+    /// rules that it was computed from.
     shares: HashMap<String, (u64, Arc<[Bytes]>)>,
 }
 
@@ -249,7 +251,8 @@ impl Observer for Usage {
 }
 
 impl Usage {
-    /// Keeps counting this replica's keys until the server stops. Call it within the runtime.
+    /// Starts a task that counts this replica's keys until the server stops. Call it inside the
+    /// Tokio runtime.
     pub fn follow(self: &Arc<Self>, replica: &Arc<Replica>, stopping: &Stopping) {
         replica.observe(self.clone());
         let (usage, replica, stopping) = (self.clone(), replica.clone(), stopping.clone());

@@ -1,8 +1,8 @@
 //! The part of this member's state and [history](crate::history) that one caller may see.
 //!
-//! An ordinary query is refused if it touches anything that the caller may not see. A search
-//! through [`Visible`] filters those parts out instead. The search needs no leader, and runs on a
-//! clone of the state on a blocking thread.
+//! An ordinary query is refused if it touches data that the caller may not see. A search through
+//! [`Visible`] leaves such data out instead. The search needs no leader. It runs on a blocking
+//! thread, against a clone of the state.
 
 use std::{sync::Arc, time::Duration};
 
@@ -70,7 +70,8 @@ impl Service {
         Ok(Permissions::of(self.principal(), &self.member().replica.state().1))
     }
 
-    /// Counts a request, and runs a search under the limits for long reads.
+    /// Counts a request against the caller's rate limit, and runs a search under the limits for
+    /// long reads.
     ///
     /// # Errors
     /// [`ServiceError::Unidentified`]; as [`Service::fresh`].
@@ -100,7 +101,8 @@ impl Service {
         self.member().history.roster.lock().clone()
     }
 
-    /// Marks a name as an election for operators, if the caller may campaign for it.
+    /// Marks a name as an election, so that operators see it listed as one. Does nothing unless the
+    /// caller may campaign for that name.
     pub fn note_election(&self, name: &Bytes) {
         if authorization::check(self.member(), self.principal(), &Need::Lock(Span::Key(name.clone()))).is_ok() {
             self.member().history.elections.mark(name);
@@ -132,8 +134,8 @@ pub enum Bond {
 impl Visible {
     fn to(service: &Service) -> Result<Self, ServiceError> {
         let history = service.member().history.clone();
-        // Read the history before the state, so that the rules are at least as new as all data that
-        // they guard.
+        // Read the history before the state, so that the rules are at least as new as the history
+        // that they filter.
         let (holds, elections) = (history.holds.snapshot(), history.elections.names());
         let (_, state) = service.member().replica.state();
         service.check_locally(&Vec::new())?;
@@ -156,10 +158,10 @@ impl Visible {
         self.may.see.spans().flat_map(|names| self.state.queues_in(&names))
     }
 
-    /// Reads up to `limit` of a lock's owners, and as many waiters.
+    /// Reads up to `limit` owners and up to `limit` waiters of a lock.
     ///
     /// # Errors
-    /// [`ServiceError::Forbidden`], or the refusal of an invalid name.
+    /// [`ServiceError::Forbidden`], or a refusal if the name is invalid.
     pub fn queue(&self, name: &Bytes, limit: usize) -> Result<QueueAnswer, ServiceError> {
         if !self.may.see.contains(name) {
             let what = Need::See(Span::Key(name.clone())).to_string();
@@ -188,7 +190,8 @@ impl Visible {
         if self.may.see.contains(name) { self.holds.of(name) } else { LockHistory::default() }
     }
 
-    /// Visits the last forced releases, then the last holds that expired; each oldest first.
+    /// Iterates over the recent forced releases, and then over the recent lock holds that expired.
+    /// Each group is ordered oldest first.
     pub fn incidents(&self) -> impl Iterator<Item = &Hold<Vec<u8>>> {
         self.holds.incidents.iter().map(|hold| &**hold).filter(|hold| self.may.see.contains(&hold.name))
     }
@@ -207,13 +210,13 @@ impl Visible {
         self.keys(&everything()).filter(|version| !version.claim).count()
     }
 
-    /// Iterates over the caller's own sessions, and over other sessions if the caller may read all
-    /// their keys.
+    /// Iterates over the caller's own sessions. Also includes another user's session if the caller
+    /// may read all of that session's keys.
     pub fn sessions(&self) -> impl Iterator<Item = SessionRef<'_>> {
         self.state.session_refs().filter(|session| self.shows(*session))
     }
 
-    /// Finds one of [`Visible::sessions`].
+    /// Finds a session by its id, if [`Visible::sessions`] includes it.
     pub fn session(&self, id: SessionId) -> Option<SessionRef<'_>> {
         self.state.session_ref(id).filter(|session| self.shows(*session))
     }

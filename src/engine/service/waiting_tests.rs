@@ -61,7 +61,7 @@ impl HeldLock {
         self.queue().waiting
     }
 
-    /// Counts the commands in the log that match.
+    /// Counts the logged commands for which `so` returns true.
     fn count(&self, so: impl Fn(&Command) -> bool) -> usize {
         let entries = self.fake().entries.lock();
         entries.iter().flat_map(|entry| &entry.requests).filter(|request| so(&request.command)).count()

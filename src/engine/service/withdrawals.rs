@@ -1,11 +1,13 @@
 //! Withdraws claims that no caller waits for any more.
 //!
-//! If a wait ends without a grant, its claims must leave their queues. Otherwise they would be
-//! granted although no client waits, and block other callers until their session ends. A withdrawal
-//! names the attempt, so that it can't cancel a newer wait for the same claim.
+//! If a wait ends without a grant, its claims must leave their queues. Otherwise the claims would
+//! be granted although no client waits for them, and would block other callers until their session
+//! ends. A withdrawal carries the attempt number of the abandoned wait, so it can't cancel a newer
+//! wait for the same claim.
 //!
-//! The withdrawal must not enter the log before the claim, so it waits for the claim's outcome. If
-//! the outcome is unknown, the withdrawal is repeated once the claim can no longer be in flight.
+//! The withdrawal must not enter the log before the claim, so it waits for the outcome of the
+//! claim's proposal. If that outcome is unknown, the withdrawal is repeated once the proposal can
+//! no longer be in flight.
 
 use std::time::Duration;
 
@@ -25,8 +27,8 @@ use crate::{
 /// The task that proposes claims.
 pub type Claiming = JoinHandle<Result<Replies, ServiceError>>;
 
-/// How long a withdrawal is retried, which is longer than any election. If it still fails, the
-/// claim ends with its session.
+/// How long a withdrawal is retried. This is longer than any Raft election. If the withdrawal still
+/// fails, the claim stays until its session ends.
 const TRY: Duration = Duration::from_secs(60);
 /// Pause between two tries.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -47,14 +49,15 @@ pub struct Withdrawal {
 /// The queue of withdrawals. Clones share it.
 ///
 /// Withdrawals come from destructors, which must not spawn tasks while the runtime shuts down. So
-/// they go through a channel to one task that spawns them.
+/// each withdrawal goes through a channel to a background task, which spawns a task to carry it
+/// out.
 #[derive(Clone)]
 pub struct Withdrawals {
     sender: mpsc::UnboundedSender<Withdrawal>,
 }
 
 impl Withdrawals {
-    /// Starts the task. Call it within the runtime.
+    /// Starts the background task. Call it inside the Tokio runtime.
     pub fn start(proposer: Proposer, stopping: Stopping) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         tokio::spawn(async move {
@@ -78,7 +81,8 @@ impl Withdrawals {
     }
 }
 
-/// Whether a proposal of `count` claims has queued any. A full state may admit only part of a set.
+/// Whether a proposal of `count` claims has queued at least one of them. A state that is at its
+/// memory limit may admit only part of a set.
 pub fn has_claimed(outcome: &Result<Replies, ServiceError>, count: usize) -> bool {
     match outcome {
         Ok(replies) => replies.iter().any(|reply| matches!(reply, Ok(Reply::Claimed(_)))),
@@ -112,7 +116,7 @@ async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal
     }
 }
 
-/// Proposes the releases until they are done or there is nothing to release.
+/// Proposes the releases, and retries until they succeed or there is nothing left to release.
 async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
     let began = Instant::now();
     while !stopping.is_stopping() && began.elapsed() < TRY {

@@ -1,8 +1,8 @@
 //! The steps of a write: count → check → admit → propose → retry → audit.
 //!
-//! All protocols' writes pass through `execute`. Add a step for each request to `admit`, and a step
-//! for each log entry to `execute`. Renewals, changes of access rules and the member's own writes
-//! go to the proposer directly.
+//! All protocols' writes pass through `execute`. A new step that runs once per request belongs in
+//! `admit`, and one that runs once per log entry belongs in `execute`. Renewals, changes of access
+//! rules and the member's own writes go to the proposer directly.
 
 use std::{pin::pin, time::Duration};
 
@@ -30,17 +30,19 @@ pub struct InOrder {
     /// One result for each command. An error means that the command changed nothing.
     pub replies: Vec<Result<Reply>>,
     /// The sequence number of the connection's next write. A command that is refused before it
-    /// enters the log uses no number.
+    /// enters the log doesn't use up a number.
     pub next: u64,
 }
 
 /// Which of a caller's requests `execute` proposes.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Scope {
-    /// All requests, or none if any isn't admitted. The caller has already checked their limits.
+    /// Propose all requests, or none of them if any request isn't admitted. The caller has already
+    /// checked their limits.
     All,
-    /// The requests before the first one that isn't admitted, so that their sequence numbers have
-    /// no gap. The caller then calls again with the requests that got no reply.
+    /// Propose only the requests before the first one that isn't admitted, so that the sequence
+    /// numbers have no gap. The caller then calls `execute` again with the requests that got no
+    /// reply.
     Prefix,
 }
 
@@ -52,7 +54,7 @@ impl Service {
         self.quotas().request(self.principal())
     }
 
-    /// Counts a write, and checks its limits.
+    /// Counts a write against the caller's rate, and checks the write's limits.
     pub(crate) async fn accept(&self, request: Request) -> Result<Request> {
         self.count().await?;
         self.member().check(&request).await?;
@@ -103,8 +105,9 @@ impl Service {
         replies
     }
 
-    /// Whether to retry a write: it was refused because the access rules changed, and it has
-    /// attempts left. Before returning true, this waits until the member has applied the new rules.
+    /// Whether to retry a write. True if the write was refused because the access rules changed,
+    /// and attempts remain. Before returning true, waits until this member has applied the new
+    /// rules.
     pub(crate) async fn should_retry<T>(&self, reply: &Result<T>, attempts: &mut usize) -> Result<bool> {
         let rules_changed = matches!(reply, Err(ServiceError::Refused(Refusal::RulesChanged { .. })));
         *attempts += usize::from(rules_changed);
@@ -112,9 +115,10 @@ impl Service {
         Ok(retries && self.member().reader.linearizable().await.map(|()| true)?)
     }
 
-    /// Waits for a write. Marks `underway` as soon as a leader is known, since the write may be
-    /// applied from then on. If the server stops and the write doesn't finish in time, returns
-    /// "outcome unknown", so that the client gets an answer before its connection closes.
+    /// Waits for a write to finish. Sets the `underway` flag as soon as a leader is known, since
+    /// the write may be applied from then on. If the server stops and the write doesn't finish in
+    /// time, returns "outcome unknown", so that the client gets an answer before its connection
+    /// closes.
     async fn attend(&self, underway: Option<Underway>, write: impl Future<Output = Result<Reply>>) -> Result<Reply> {
         let member = self.member();
         let mark = async {
@@ -146,15 +150,17 @@ impl Service {
         })
     }
 
-    /// Proposes a group of writes from a connection of an attached session, numbered from `first`
-    /// on. They share a log entry unless one is refused before the log. On return, this member has
-    /// applied the revisions of all replies about nodes.
+    /// Proposes a group of writes from the connection that is attached to a session. The writes
+    /// have consecutive sequence numbers, starting at `first`. They share one log entry, unless a
+    /// write is refused before it enters the log. When the call returns, this member has applied
+    /// every revision that a reply about ZooKeeper nodes reports.
     ///
     /// ZooKeeper has no error for "try again later", so this call waits while the caller is over
-    /// its rate or the queue is full.
+    /// its rate limit or the queue is full.
     ///
     /// # Errors
-    /// The connection can't continue. Any prefix of the commands may have been applied.
+    /// After an error the connection can't continue. Any prefix of the commands may have been
+    /// applied.
     pub fn write_in_order(
         &self,
         commands: Vec<Command>,
@@ -201,7 +207,8 @@ impl Service {
 }
 
 impl InOrder {
-    /// Appends an entry's replies, up to and including the first that reports a full state.
+    /// Appends an entry's replies, up to and including the first reply that says that the state is
+    /// at its memory limit.
     fn extend(&mut self, replies: Replies) -> Result<()> {
         for reply in replies {
             if let Some(full) = reply.as_ref().err().and_then(WriteError::of_refusal) {

@@ -15,16 +15,17 @@ pub trait Write {
     /// The command for the log.
     fn command(self) -> Command;
 
-    /// Converts the state machine's reply. Returns `None` if it is of the wrong kind, which is a
-    /// bug.
+    /// Converts the state machine's reply. Returns `None` if the reply is of the wrong kind, which
+    /// is a bug.
     fn reply(reply: Reply) -> Option<Self::Reply>;
 }
 
 /// Closes a session. Replies with the number of keys and claims that were deleted.
 pub struct CloseSession(pub SessionId);
-/// Releases a session's claim on a name. Replies with the claim as it was.
+/// Releases a session's claim on a name. Replies with the claim as it was before the release.
 pub struct Release(pub Bytes, pub SessionId, pub Which);
-/// Releases any session's claim on a name, with a reason. Replies with the claim as it was.
+/// Releases any session's claim on a name, with a reason. Replies with the claim as it was before
+/// the release.
 pub struct ForceRelease(pub Bytes, pub Token, pub String);
 /// A put or a deletion that is done only if all comparisons hold. Replies with `None` otherwise.
 pub struct If<W>(pub Vec<Compare>, pub W);
@@ -45,12 +46,12 @@ pub struct Deleted {
     pub deleted: u64,
     /// The last versions of the deleted keys, if the deletion asked for them.
     pub prev: Vec<KeyVersion>,
-    /// The newest revision afterwards.
+    /// The newest revision after the deletion.
     pub revision: Revision,
 }
 
-/// Implements `Write` for a table. Each row has the write and its reply's type, its command, and
-/// the conversion of the reply.
+/// Implements `Write` for each type in a table. A row gives the write's type, its reply type, how
+/// to build its command, and how to convert the reply.
 macro_rules! writes {
     ($($write:ty => $reply:ty: $this:pat => $command:expr, $kind:pat => $typed:expr;)*) => {
         $(impl Write for $write {

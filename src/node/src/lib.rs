@@ -1,7 +1,7 @@
 //! `ringfence.node`: connects Node to the engine of `ringfence-bindings`.
 //!
-//! A finished call reports its number through a weak thread-safe function. So the addon never keeps
-//! the process alive; `engine.ts` decides which calls do.
+//! A finished call reports its number through a weak thread-safe function. The addon itself
+//! therefore never keeps the process alive. `engine.ts` decides which calls keep it alive.
 
 mod convert;
 
@@ -18,8 +18,8 @@ use crate::convert::{from_js, to_js};
 
 #[napi]
 pub struct Engine {
-    /// Declared before `engine`, so that these calls are cancelled first, and the engine can still
-    /// withdraw their claims while it shuts down.
+    /// The running calls. Declared before `engine`, so that they are dropped, and thereby
+    /// cancelled, first. The engine can then still withdraw their claims while it shuts down.
     calls: RefCell<HashMap<i64, Call>>,
     engine: bindings::Engine,
     wake: Arc<ThreadsafeFunction<i64, (), i64, Status, false, true>>,
@@ -33,7 +33,7 @@ impl Engine {
         Ok(Self { engine: bindings::Engine::new(TimeUnit::Milliseconds)?, wake, calls: Default::default() })
     }
 
-    /// Starts an operation, which passes `number` to `wake` when it finishes.
+    /// Starts an operation. When the operation finishes, `wake` is called with `number`.
     #[napi(catch_unwind)]
     pub fn start(&self, number: i64, operation: String, arguments: Unknown<'_>) -> Result<()> {
         let wake = self.wake.clone();

@@ -23,9 +23,10 @@ use crate::{
     },
 };
 
-/// The name of the user and the role that etcd requires before authentication can be enabled.
+/// The name `root`. etcd requires a user and a role of this name before authentication can be
+/// enabled.
 const ROOT: &str = "root";
-/// The lifetime of a token from a password login. Most clients then log in again.
+/// The lifetime of a token from a password login. Most clients log in again when the token expires.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
 /// etcd's `Auth` service.
@@ -41,9 +42,9 @@ impl Auth {
 
 /// Converts a failed login to a status.
 ///
-/// etcd's Go client logs in again for each stream. It retries after `UNAVAILABLE`, unless the
-/// message is one of etcd's own: then it treats the error as permanent, and closes its watches for
-/// good. So the retryable errors here avoid etcd's messages.
+/// etcd's Go client logs in again for each stream, and retries a login that fails with
+/// `UNAVAILABLE`. But if the error has one of etcd's own messages, the client treats the error as
+/// permanent and closes its watches for good. So the retryable errors here avoid etcd's messages.
 fn login_status(error: ServiceError) -> Status {
     match error {
         ServiceError::Unidentified(_) => errors::AUTH_FAILED.into(),
@@ -52,7 +53,8 @@ fn login_status(error: ServiceError) -> Status {
     }
 }
 
-/// Whether access control is on. If the caller is forbidden to read that setting, it must be on.
+/// Whether access control is on. If the caller is forbidden to read that setting, access control
+/// must be on.
 fn is_enforced(service: &Service) -> Result<bool, Status> {
     match service.look(&Access) {
         Ok((access, _)) => Ok(access.enforced),
@@ -335,7 +337,7 @@ impl auth_server::Auth for Auth {
         if let [everything] = &mut perm[..]
             && name == ROOT
         {
-            // etcd reports the root role's permission with an empty key.
+            // etcd reports the root role's permission as a range that starts at the empty key.
             everything.key = "".into();
         }
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))

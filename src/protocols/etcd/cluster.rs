@@ -106,7 +106,7 @@ impl cluster_server::Cluster for Cluster {
     ) -> Result<Response<pb::MemberListResponse>, Status> {
         let service = self.frontend.service(&request)?;
         // Fail if this member isn't participating in the cluster. Its member list could be empty,
-        // and a client that syncs its endpoints would be left with none.
+        // and a client that syncs its endpoints from that list would be left without endpoints.
         service.taking_part().await.map_err(status)?;
         if request.into_inner().linearizable {
             service.fresh(Freshness::Linearizable).await.map_err(status)?;

@@ -1,10 +1,11 @@
-//! Maps refusals and errors to etcd's codes and texts, both of which its clients compare.
+//! Maps refusals and errors to etcd's status codes and messages. etcd's clients match on both the
+//! code and the message.
 
 use ringfence_core::Refusal;
 use ringfence_service::{ServiceError, proposer::WriteError, reader::ReadError};
 use tonic::{Code, Status};
 
-/// The prefix of all of etcd's texts.
+/// The prefix of all of etcd's error messages.
 const PREFIX: &str = "etcdserver: ";
 
 /// The code and message of an error that etcd defines.
@@ -68,7 +69,7 @@ known! {
     AUTH_CHANGED = InvalidArgument "revision of auth store is old";
 }
 
-/// Builds a status for an error that etcd has no text for.
+/// Builds a status for an error that etcd has no message for.
 pub fn own(code: Code, why: impl std::fmt::Display) -> Status {
     Status::new(code, format!("{PREFIX}{why}"))
 }
@@ -78,7 +79,7 @@ pub fn unserved(why: &str) -> Status {
     own(Code::Unimplemented, why)
 }
 
-/// Translates the transport's error for an oversized message into etcd's.
+/// Translates the transport's error for an oversized message into etcd's equivalent error.
 #[cfg(not(madsim))]
 pub fn of_transport(status: Status) -> Status {
     let is_known = status.message().starts_with(PREFIX);
@@ -91,8 +92,8 @@ pub fn status(error: ServiceError) -> Status {
         ServiceError::Refused(refusal) => refused(refusal),
         ServiceError::Write(error) => write_error(&error),
         ServiceError::Read(error) => read_error(&error),
-        // etcd's "user name is empty" makes a client log in. Clients that connected before access
-        // control was turned on have no token yet.
+        // etcd's error "user name is empty" makes a client log in. That helps clients that
+        // connected before access control was turned on, and so have no token yet.
         ServiceError::Forbidden { principal, .. } if principal.is_empty() => USER_EMPTY.into(),
         ServiceError::Forbidden { .. } => FORBIDDEN.into(),
         ServiceError::Apart(why) => {
@@ -106,7 +107,7 @@ pub fn status(error: ServiceError) -> Status {
             own(code, format!("{text}: {error}"))
         }
         ServiceError::WaitTimeout => TIMED_OUT.into(),
-        // etcd's text for a lock whose lease ended during the wait.
+        // etcd's message for a lock request whose lease ended during the wait.
         ServiceError::ClaimLost => Status::unknown("mutex: session is expired"),
         error @ ServiceError::UnexpectedReply => own(Code::Internal, error),
     }

@@ -21,10 +21,11 @@ use crate::{
 /// leader.
 const NEEDS_LEADER: &str = "hasleader";
 
-/// How long a stream that requires a leader stays open without one, since the gap may be brief.
+/// How long a stream that requires a leader stays open while there is no leader. The outage may be
+/// brief.
 const LEADERLESS_MAX: Duration = Duration::from_secs(1);
 
-/// How often a stream that requires a leader checks for one.
+/// How often a stream that requires a leader checks that there is a leader.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The state that etcd's services share. Cheap to clone.
@@ -36,7 +37,7 @@ pub struct Frontend {
     pub(crate) identity: Arc<Identity>,
 }
 
-/// The cluster's name and whether it uses TLS. Member lists and snapshots need them.
+/// The cluster's name and TLS settings, which member lists and snapshots need.
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// The cluster's name.
@@ -65,8 +66,8 @@ impl Frontend {
     }
 
     /// Returns a future that resolves when a stream must end, with the status to send. A stream
-    /// ends when the server stops, or when it requires a leader and there was none for
-    /// `LEADERLESS_MAX`. Cancel safe.
+    /// ends when the server stops, or when the stream requires a leader and there has been no
+    /// leader for `LEADERLESS_MAX`. Cancel safe.
     pub fn ends<T>(&self, request: &Request<T>) -> impl Future<Output = Status> + Send + 'static + use<T> {
         let (members, stopping, needs) = (self.members.clone(), self.service.stopping(), needs_leader(request));
         async move {
@@ -125,7 +126,7 @@ pub fn signed(number: u64) -> i64 {
 }
 
 /// Converts a key's version to etcd's `KeyValue`. A tombstone has only the key and the mod
-/// revision. `lease` is the id of the key's session, whichever protocol opened it.
+/// revision. `lease` is the id of the key's session, whichever protocol opened that session.
 pub fn key_value(version: KeyVersion) -> mvccpb::KeyValue {
     let KeyVersion { key, value, create_revision, mod_revision, version, session, .. } = version;
     mvccpb::KeyValue {

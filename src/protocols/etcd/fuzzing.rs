@@ -15,8 +15,8 @@ use crate::{
 /// one.
 const CALLS: [&str; 5] = ["kv/range", "kv/put", "kv/deleterange", "kv/txn", "lease/grant"];
 
-/// Runs the bytes as protobuf requests, each prefixed with one byte for its call and one for its
-/// length.
+/// Runs the bytes as protobuf requests. Each request starts with one byte that selects the call and
+/// one byte that gives the request's length.
 pub fn etcd_requests(mut bytes: &[u8]) {
     let mut state = State::default();
     while let [call, length, rest @ ..] = bytes {

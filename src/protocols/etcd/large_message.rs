@@ -11,7 +11,8 @@ use tokio::task::block_in_place;
 pub const LARGE_BYTES: usize = 1 << 20;
 
 /// Runs `work`. For a large message, first moves this thread's other tasks to another thread:
-/// encoding a list of all keys takes longer than a heartbeat. Needs a multi-threaded runtime.
+/// encoding a list of all keys takes longer than Raft's heartbeat interval. Needs a multi-threaded
+/// runtime.
 pub fn offload_if_large<T>(is_large: bool, work: impl FnOnce() -> T) -> T {
     if is_large { block_in_place(work) } else { work() }
 }
@@ -25,8 +26,8 @@ pub struct LargeMessage<M: Message + Default> {
 }
 
 impl<M: Message + Default> LargeMessage<M> {
-    /// Wraps a message. `is_counted` says that it holds a share of the memory budget; messages
-    /// without one are always small.
+    /// Wraps a message. `is_counted` says whether the message holds a share of the memory budget.
+    /// Messages without such a share are always small.
     pub fn new(message: M, is_counted: bool) -> Self {
         Self { is_large: is_counted && message.encoded_len() >= LARGE_BYTES, message }
     }

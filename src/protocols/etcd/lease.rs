@@ -23,12 +23,12 @@ use crate::{
 const TTL_SECONDS_MIN: u64 = 2;
 /// The longest TTL that etcd grants.
 const TTL_SECONDS_MAX: i64 = 9_000_000_000;
-/// Maximum number of renewals in a group. A stream's renewals that arrive together form a group:
-/// the Go client sends those of all its leases at once.
+/// Maximum number of renewals in a group. Renewals that arrive together on one stream form a group.
+/// The Go client sends the renewals for all its leases at once.
 const GROUP_MAX: usize = 256;
 /// Maximum number of renewal groups that one stream has in flight. Further requests stay unread. A
 /// member may batch renewals for half a second, and a client with ten thousand leases must be able
-/// to send them all in that time.
+/// to send all its renewals in that time.
 const GROUPS_MAX: usize = 64;
 /// The page size for listing all leases.
 const PAGE: usize = 1000;
@@ -99,7 +99,7 @@ impl lease_server::Lease for Lease {
         let service = self.frontend.service(&request)?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let found = match known(id) {
-            // Listing a lease's keys needs read permission on all of them.
+            // Listing a lease's keys needs read permission on all of those keys.
             Some(id) if keys => service.session(id, Freshness::Linearizable).await.map(|(session, head)| {
                 let SessionView { ttl_ms, remaining_ms, keys, .. } = session;
                 (SessionTermAnswer { ttl_ms, remaining_ms }, keys, head)
@@ -174,15 +174,16 @@ async fn renew(
     asked.into_iter().map(answer).collect()
 }
 
-/// Renews the leases. Returns each one's TTL in milliseconds, or `None` if it isn't alive.
+/// Renews the leases. Returns each lease's TTL in milliseconds, or `None` for a lease that isn't
+/// alive.
 async fn renew_all(service: &Service, ids: Vec<SessionId>) -> Vec<Result<Option<u64>, Status>> {
     if ids.is_empty() {
         return Vec::new();
     }
     match service.renew(ids.clone()).await {
         Ok(renewed) => renewed.into_iter().map(Ok).collect(),
-        // One bad lease fails the whole batch, if the client may not renew it or the state refuses
-        // it. Renew each lease separately, so that the good ones don't expire.
+        // The whole batch fails if the client may not renew one of its leases, or if the state
+        // refuses one. Renew each lease separately, so that the other leases don't expire.
         Err(ServiceError::Refused(_) | ServiceError::Forbidden { .. }) if ids.len() > 1 => {
             let one = async |id| service.renew(vec![id]).await.map(|mut renewed| renewed.pop().flatten());
             join_all(ids.into_iter().map(one)).await.into_iter().map(|renewed| renewed.map_err(status)).collect()

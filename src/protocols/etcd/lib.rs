@@ -1,13 +1,15 @@
 //! etcd's v3 API over gRPC, on the client port. It serves the same state as every other protocol.
 //!
-//! A lease is a session, and a key is a key. etcd clients take a lock with a transaction that
-//! creates a key under the lock's name, bound to their lease, if its create revision is 0. That key
-//! joins the name's queue. So clients of both APIs queue together, and a lock key's create revision
-//! is its fencing token.
+//! An etcd lease is a Ringfence session, and an etcd key is a Ringfence key. etcd clients take a
+//! lock with a transaction: if their key under the lock's name doesn't exist yet, the transaction
+//! creates it, bound to their lease. Ringfence turns that key into a claim in the lock's queue. So
+//! etcd clients and native clients wait in the same queue, and a lock key's create revision is its
+//! fencing token.
 //!
-//! [`Frontend`] gives each request its [`Service`](ringfence_service::Service), and each response
-//! its header. Each of etcd's services has its own module. [`errors`] has etcd's codes and texts,
-//! which clients compare. [`transport`] connects the services to the port.
+//! [`Frontend`] provides the [`Service`](ringfence_service::Service) for each request, and the
+//! header for each response. Each of etcd's services has its own module. [`errors`] has etcd's
+//! status codes and messages, which clients match on. [`transport`] connects the services to the
+//! port.
 
 #[cfg(not(madsim))]
 mod auth;

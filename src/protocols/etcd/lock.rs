@@ -1,7 +1,7 @@
 //! `v3lockpb.Lock`.
 //!
-//! These locks share their queues with the locks that etcd clients take by transactions, and with
-//! those of the native API.
+//! A lock has a single queue, whether clients take the lock through this service, with etcd
+//! transactions, or through the native API.
 
 use ringfence_core::{Delete, Span};
 use tonic::{Request, Response, Status};

@@ -8,7 +8,8 @@ use tonic::{Code, Status};
 
 use crate::errors::{self, LEASE_NOT_FOUND};
 
-/// The TTL of the lease that is created for a lock request without one. Nothing renews that lease.
+/// The TTL of the lease that is created for a lock request that names no lease. Nothing renews that
+/// lease.
 const OWN_TTL_MS: u64 = 60_000;
 
 /// Claims a name, and waits until the claim is granted. Reuses the lease's existing claim, if it
@@ -36,9 +37,9 @@ pub fn status(error: ServiceError) -> Status {
     unnamed(errors::status(error))
 }
 
-/// Replaces the status code with `UNKNOWN`, as etcd does: its lock and election services call its
-/// other services as clients, and pass on only an error's message. Errors that client libraries
-/// retry keep their code.
+/// Replaces the status code with `UNKNOWN`, to match etcd. In etcd, the lock and election services
+/// call the other services as clients, and pass on only an error's message. The codes that client
+/// libraries retry are left unchanged.
 fn unnamed(status: Status) -> Status {
     match status.code() {
         Code::Unavailable | Code::ResourceExhausted | Code::Unauthenticated | Code::PermissionDenied => status,

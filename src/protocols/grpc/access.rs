@@ -38,8 +38,8 @@ impl Access {
         self.changed(self.service.change_access(change).await)
     }
 
-    /// Changes a password for a caller that gives the current one. The request may change nothing
-    /// else.
+    /// Changes a password, for a caller that supplies the current password. The request must change
+    /// nothing else.
     async fn change_password(
         &self,
         request: v1::AccessPutUserRequest,
@@ -165,7 +165,7 @@ impl access_server::Access for Access {
     }
 }
 
-/// Applies a request's changes to a user, and keeps the fields that it doesn't mention.
+/// Applies a request's changes to a user, and keeps the fields that the request doesn't mention.
 fn changed_user(
     access: &AccessAnswer,
     request: &v1::AccessPutUserRequest,
@@ -210,7 +210,8 @@ fn role_to(role: &Role) -> v1::AccessRole {
             Span::Key(key) => (key, Bytes::new(), false),
             Span::Between { start, end } => (start, end, false),
             Span::Prefix(prefix) => (prefix, Bytes::new(), true),
-            // A rule can't express an open-ended range, so use the empty prefix or a very high end.
+            // A rule can't express an open-ended range, so use the empty prefix or a very high end
+            // key.
             Span::From(start) if start.is_empty() => (start, Bytes::new(), true),
             Span::From(start) => (start, Bytes::from_static(&[u8::MAX; 16]), false),
         };

@@ -1,8 +1,8 @@
 //! Keeps responses within the size that every client accepts.
 //!
 //! By default gRPC clients refuse messages above 4 MiB. Most responses are limited when they are
-//! read. This module trims those that combine several limited parts. Large responses count against
-//! a memory budget until the client has received them.
+//! read. A response that combines several such reads can still be too large, so this module trims
+//! it. Large responses count against a memory budget until the client has received them.
 
 use prost::Message;
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
@@ -10,8 +10,8 @@ use ringfence_proto::v1::{self, txn_op_response::Op};
 use ringfence_service::reader::AnswerPermit;
 use tonic::Response;
 
-/// Maximum size of a response in bytes. It leaves 128 KiB of a message for the other responses that
-/// a pipeline sends with it.
+/// Maximum size of a response in bytes. This is 128 KiB below the message limit, to leave room for
+/// the other responses that a pipeline sends in the same message.
 const ANSWER_BYTES_MAX: usize = MESSAGE_BYTES_MAX - (128 << 10);
 
 /// Builds a response that holds its share of the memory budget until the client has received it.
@@ -49,7 +49,8 @@ pub fn fit_locks(answer: &mut v1::LockListResponse) {
     answer.more |= cut;
 }
 
-/// Drops the last owners or waiters, always from the longer list.
+/// Trims an oversized response by dropping owners or waiters from the end, always from the longer
+/// of the two lists.
 pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
     let mut excess = Excess::of(answer);
     while excess.0 > 0 {
@@ -59,9 +60,9 @@ pub fn fit_queue(answer: &mut v1::LockDescribeResponse) {
     }
 }
 
-/// Trims an oversized transaction response: first its ranges, which get `more` set, and then the
-/// previous values of its deletions. Failing isn't an option, because the transaction was already
-/// applied.
+/// Trims an oversized transaction response. First drops keys from its range results and sets their
+/// `more` flag, then drops the previous values from its deletion results. Returning an error isn't
+/// an option, because the transaction was already applied.
 pub fn fit_txn(answer: &mut v1::TxnResponse) {
     let mut excess = Excess::of(answer);
     last_first(&mut answer.responses, &mut |op| {

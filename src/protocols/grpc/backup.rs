@@ -2,7 +2,8 @@
 //!
 //! A backup reads from a cheap clone of the state, as fast as the client receives it. A client that
 //! doesn't read costs [`CHUNKS_WAITING_MAX`] chunks, the connection's window, and the old versions
-//! that the clone keeps alive. The member aborts the backup after [`TAKEN_WITHIN`].
+//! that the clone keeps alive. The member aborts the backup if the client reads nothing for
+//! [`TAKEN_WITHIN`].
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -22,14 +23,14 @@ use tonic::Status;
 
 use super::errors;
 
-/// Maximum number of concurrent backups on a member. Each keeps an old state alive and a CPU busy.
-/// The limit is two, so that a hung backup doesn't block the next.
+/// Maximum number of concurrent backups on a member. Each backup keeps an old state in memory and
+/// occupies a CPU. The limit is two, so that a hung backup doesn't block the next.
 pub const BACKUPS_MAX: usize = 2;
 /// Maximum size of a chunk: well within gRPC's message limit.
 const CHUNK_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of chunks queued for a slow client.
 const CHUNKS_WAITING_MAX: usize = 2;
-/// How long a chunk may wait for the client. An old state stays in memory meanwhile.
+/// How long a chunk may wait for the client to read it. An old state stays in memory meanwhile.
 const TAKEN_WITHIN: Duration = Duration::from_secs(60);
 
 /// The stream to the client.

@@ -34,7 +34,7 @@ impl Cluster {
         Self { service, members, backups }
     }
 
-    /// Returns this service for another caller.
+    /// Returns a copy of this gRPC service that acts for another caller.
     #[must_use]
     pub fn asked(self, service: Service) -> Self {
         Self { service, ..self }
@@ -45,8 +45,8 @@ impl Cluster {
         self.members.admin(right, admin).await.map_err(admin_error)
     }
 
-    /// Returns the members after a change. Catches up first, since this member may not have applied
-    /// the change yet.
+    /// Returns the member list after a membership change. Catches up first, since this member may
+    /// not have applied the change yet.
     async fn changed_members(&self) -> Response<v1::ClusterMembersResponse> {
         if let Err(error) = self.service.fresh(Freshness::Linearizable).await {
             tracing::debug!(%error, "the response to a membership change may not show the change yet");
@@ -151,8 +151,9 @@ impl cluster_server::Cluster for Cluster {
             id => node_id(id)?,
         };
         let done = self.admin(Admin::TransferLeader { id }).await?;
-        // Report the new leader that the old leader named, since this member may not know it yet.
-        // Members of older versions name none, but they succeed only if the requested member leads.
+        // Report the new leader that the old leader's reply named, since this member may not know
+        // the new leader yet. An older version doesn't name the new leader, but it succeeds only if
+        // the requested member has become the leader.
         let leader = done.leader.unwrap_or(id);
         Ok(Response::new(v1::ClusterTransferLeaderResponse { header: header(&self.service, 0), leader }))
     }

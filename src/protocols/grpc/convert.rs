@@ -67,7 +67,7 @@ pub fn event(event: &core::Event, with_prev: bool) -> v1::Event {
     v1::Event { kind: kind.into(), kv: Some(key_value(event.version())), prev_kv: prev.map(key_value) }
 }
 
-/// Converts a session, with only the number of its keys.
+/// Converts a session. The result has the number of its keys, but not the keys themselves.
 pub fn session_info(view: &SessionView) -> v1::SessionInfo {
     v1::SessionInfo {
         session_id: view.id.0,

@@ -1,9 +1,10 @@
 //! Converts clients' requests to the core's commands and queries. Responses are converted in
 //! [`super::convert`].
 //!
-//! Every error that can be detected without the state is refused here, before anything is proposed:
-//! values that the core can't represent (a session id of 0, an unknown mode, two ways to name a
-//! range), and, through [`ringfence_core::Command::check`], all limits.
+//! A request is refused here, before anything is proposed, if it can be found invalid without
+//! reading the state. That covers values that the core can't represent, such as a session id of 0,
+//! an unknown mode, or a range that is specified in two ways. It also covers all limits, through
+//! [`ringfence_core::Command::check`].
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use tonic::{Request, Status};
 
 use super::errors::{invalid, refused};
 
-/// Longest wait that a request may name: a day. A wait of 0 has no limit.
+/// The longest wait that a request may ask for: one day. A wait of 0 means no limit.
 pub const WAIT_MS_MAX: u64 = limits::TTL_MS_MAX;
 
 /// Converts a read's consistency level. `min_revision` is ignored in a linearizable read.
@@ -70,7 +71,7 @@ fn some_session_id(id: u64) -> Result<SessionId, Status> {
     Ok(SessionId(id))
 }
 
-/// Converts the id that identifies a write's retries, if the client gave one.
+/// Converts the request id by which retries of a write are recognized, if the client gave one.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a bad session id or a sequence of 0.
@@ -107,7 +108,7 @@ pub fn mode(mode: i32, permits: u32) -> Result<Mode, Status> {
 /// Converts a page size; 0 means `most`.
 ///
 /// # Errors
-/// LIMIT_EXCEEDED if it is over `most`.
+/// LIMIT_EXCEEDED if the size is over `most`.
 pub fn page(limit: u32, most: usize) -> Result<usize, Status> {
     match limit as usize {
         0 => Ok(most),
@@ -121,7 +122,7 @@ pub fn page(limit: u32, most: usize) -> Result<usize, Status> {
 /// Converts a wait limit; 0 means no limit.
 ///
 /// # Errors
-/// LIMIT_EXCEEDED over [`WAIT_MS_MAX`].
+/// LIMIT_EXCEEDED for a wait longer than [`WAIT_MS_MAX`].
 pub fn wait(wait_ms: u64) -> Result<Option<Duration>, Status> {
     match wait_ms {
         0 => Ok(None),
@@ -132,8 +133,8 @@ pub fn wait(wait_ms: u64) -> Result<Option<Duration>, Status> {
     }
 }
 
-/// Converts a claim's attempt number. For 0 it picks a random number and sets `ATTEMPT_DRAWN`,
-/// which says that the number doesn't order the client's attempts.
+/// Converts a claim's attempt number. For 0, picks a random number and sets the `ATTEMPT_DRAWN`
+/// bit, which means that the number says nothing about the order of the client's attempts.
 pub fn attempt(number: u64) -> u64 {
     match number {
         0 => rand::random::<u64>() | ATTEMPT_DRAWN,
@@ -171,11 +172,12 @@ pub fn claim_set(request: v1::LockAcquireAllRequest) -> Result<Vec<Claim>, Statu
     locks.into_iter().map(claim).collect()
 }
 
-/// Converts the fields that select keys to a span: one key, a range, a prefix, or a key and all
-/// above it.
+/// Converts the fields that select keys to a span: one key, a range, a prefix, or all keys from a
+/// given key on.
 ///
 /// # Errors
-/// INVALID_RANGE if it is named in two ways, is empty or inverted, or names no key at all.
+/// INVALID_RANGE if the range is specified in two ways, is empty or inverted, or names no key at
+/// all.
 pub fn span(key: Bytes, range_end: Bytes, prefix: bool, from_key: bool) -> Result<Span, Status> {
     let bad = |why: &str| Err(refused(Refusal::InvalidRange(why.to_owned())));
     match (prefix, from_key, range_end.is_empty()) {
@@ -252,8 +254,8 @@ pub fn put(request: v1::PutRequest) -> Result<Put, Status> {
 /// Converts a delete request.
 ///
 /// # Errors
-/// INVALID_RANGE as [`span`], and for an empty prefix or first key: an omitted field must never
-/// delete everything.
+/// INVALID_RANGE in the same cases as [`span`], and also if the prefix or the first key is empty,
+/// because an omitted field must never delete everything.
 pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
     if (request.prefix || request.from_key) && request.key.is_empty() {
         let which = if request.prefix { "prefix" } else { "first key" };
@@ -266,8 +268,8 @@ pub fn delete(request: v1::DeleteRequest) -> Result<Delete, Status> {
 /// Converts a transaction.
 ///
 /// # Errors
-/// INVALID_ARGUMENT for an empty operation or comparison, or an operation with its own request id;
-/// and the errors of its parts.
+/// INVALID_ARGUMENT for an empty operation or comparison, or for an operation with its own request
+/// id. Also fails if any comparison or operation fails to convert.
 pub fn txn(request: v1::TxnRequest) -> Result<Txn, Status> {
     // Check the lengths before converting anything, so that a huge list costs nothing.
     for (what, count) in [

@@ -1,12 +1,12 @@
 //! The gRPC statuses of failed calls.
 //!
-//! Each has a gRPC code, a human-readable message, and a `google.rpc.ErrorInfo`. That holds the
-//! upper-case reason from the table in common.proto, [`ERROR_DOMAIN`], and metadata that says what
-//! to do next.
+//! Each status has a gRPC code, a human-readable message, and a `google.rpc.ErrorInfo`. The
+//! `ErrorInfo` holds the upper-case reason from the table in common.proto, [`ERROR_DOMAIN`], and
+//! metadata that tells the client what to do next.
 //!
-//! gRPC's built-in retries and proxies decide by the code alone, and usually retry UNAVAILABLE. So
-//! that code is used only if nothing was applied, or the call is idempotent. gRPC's retries also
-//! obey a pushback trailer, which overrides the code.
+//! Proxies and gRPC's built-in retry logic decide by the code whether to retry, and usually retry
+//! UNAVAILABLE. So that code is used only if nothing was applied, or if the call is idempotent.
+//! gRPC's retry logic also obeys a pushback trailer, which overrides the code.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -35,12 +35,12 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Starts a status. `reason` is an upper-case name of the table in common.proto.
+    /// Starts a status. `reason` is an upper-case name from the table in common.proto.
     pub fn new(code: Code, reason: &'static str, message: impl Into<String>) -> Self {
         Self { code, reason, message: message.into(), metadata: HashMap::new(), once: false }
     }
 
-    /// Forbids gRPC's built-in retries, whichever codes they list.
+    /// Forbids gRPC's built-in retries, even if the client's retry policy lists this status code.
     pub fn once(self) -> Self {
         Self { once: true, ..self }
     }
@@ -91,7 +91,7 @@ impl From<Fault> for Status {
     }
 }
 
-/// The status of a refusal. An unknown session is a failed precondition here. If the call is about
+/// The status of a refusal. An unknown session maps to FAILED_PRECONDITION. If the call is about
 /// the session itself, use [`refused_subject`].
 pub fn refused(refusal: Refusal) -> Status {
     let message = refusal.to_string();
@@ -179,14 +179,14 @@ pub fn no_leader() -> Status {
 }
 
 /// The status of a write that may or may not have been applied. The client may resend a write that
-/// has a request id, and should otherwise read first. Its code is `UNKNOWN`, which retry policies
-/// and proxies usually don't retry.
+/// has a request id. Otherwise it should first read to see whether the write was applied. The code
+/// is `UNKNOWN`, which retry policies and proxies usually don't retry.
 pub fn outcome_unknown(message: impl Into<String>) -> Status {
     Fault::new(Code::Unknown, "OUTCOME_UNKNOWN", message).once().status()
 }
 
-/// The status when the client's deadline has passed; a write may have been applied. It has no
-/// `ErrorInfo`, because released clients recognize it by its code.
+/// The status when the client's deadline has passed; a write may have been applied. The status has
+/// no `ErrorInfo`, because existing client releases recognize it by its code.
 pub fn deadline_exceeded() -> Status {
     let mut status = Status::deadline_exceeded("Timeout expired");
     forbid_retries(&mut status);
@@ -206,7 +206,7 @@ pub fn requests_ended(why: Status, limit: usize) -> Status {
 }
 
 /// Whether the transport refused a message for its size. Unlike our own `OUT_OF_RANGE` statuses,
-/// the transport's has no details.
+/// the transport's status has no details.
 pub fn is_too_large(status: &Status) -> bool {
     status.code() == Code::OutOfRange && status.details().is_empty()
 }
@@ -225,7 +225,7 @@ pub fn overloaded(what: &str, retry_after_ms: u64) -> Status {
 }
 
 /// The status when the state has reached its memory limit. Nothing was applied. Deletions are still
-/// accepted, and free memory.
+/// accepted, and they free memory.
 fn state_full(message: String, limit: u64, actual: u64) -> Status {
     Fault::new(Code::ResourceExhausted, "STATE_FULL", message)
         .with("limit", limit)

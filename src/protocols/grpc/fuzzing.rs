@@ -1,4 +1,4 @@
-//! Fuzz targets for clients' input; see [`ringfence_codec::fuzzing`].
+//! Fuzz targets that parse and run clients' requests; see [`ringfence_codec::fuzzing`].
 
 use prost::Message;
 use ringfence_codec::fuzzing::{apply, survives_a_snapshot};
@@ -57,8 +57,8 @@ fn request(kind: u8, bytes: &mut &[u8]) -> Result<Result<Request, Status>, prost
         }
         _ => {
             let message: v1::SessionOpenRequest = next(bytes)?;
-            // The server would pick a random session id. Use a small one, so that other fuzzed
-            // messages can hit it.
+            // The server would pick a random session id. Use a small id, so that other fuzzed
+            // messages have a chance of naming this session.
             let id = ringfence_core::SessionId(1 + u64::from(kind) / 6);
             let open = ringfence_core::OpenSession::new(id, message.ttl_ms, message.owner);
             checked(Command::OpenSession(open), None)
@@ -74,7 +74,7 @@ fn checked(command: Command, id: Option<RequestId>) -> Result<Request, Status> {
 }
 
 /// Feeds the bytes to a link's decoder in two pieces. The first byte selects the link's kind and
-/// the sending side, and the second says where to split.
+/// the sending side, and the second says where to split the input.
 pub fn links(bytes: &[u8]) {
     use ringfence_link::Frames;
     use ringfence_proto::peer;

@@ -129,7 +129,7 @@ impl kv_server::Kv for Kv {
     }
 }
 
-/// Refuses a read whose keys are too long, before it costs a quorum round.
+/// Refuses a read whose keys are too long, before the read costs a round trip to a quorum.
 fn check_range(range: &Range) -> Result<(), Status> {
     let long = |key: &[u8]| key.len() > limits::key_bytes_max(key);
     match &range.select {

@@ -1,13 +1,15 @@
 //! The native gRPC protocol: the services of `ringfence.v1`, over HTTP/2 and over
 //! [links](ringfence_link).
 //!
-//! A service validates and converts a request, passes it to the [`ringfence_service::Service`], and
-//! converts the answer. It holds no state of its own, and services don't call each other. To add a
-//! call, add it to `proto`, and to its service's file here. New behaviour of the state goes into a
-//! command or a query of `ringfence-core`.
+//! Each gRPC service validates and converts a request, passes it to the
+//! [`ringfence_service::Service`], and converts the answer. The gRPC services hold no state of
+//! their own, and don't call each other. To add a call, declare it in `proto`, and implement it in
+//! its service's file here. Logic that reads or changes the state belongs in a query or a command
+//! of `ringfence-core`.
 //!
-//! Read [`kv`] for the path of a write and a read, then [`convert_request`] and [`convert`],
-//! [`errors`], and [`watch`]. [`transport`] connects the services to the port.
+//! Start with [`kv`], which shows how a write and a read are handled. Then read
+//! [`convert_request`], [`convert`], [`errors`] and [`watch`]. [`transport`] connects the services
+//! to the port.
 
 #[cfg(not(madsim))]
 pub mod access;

@@ -152,7 +152,7 @@ impl lock_server::Lock for Lock {
         let request = request.into_inner();
         let freshness: Freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;
-        // Fetch one extra entry to detect another page.
+        // Fetch one extra entry to find out whether another page follows.
         let query = Queues { prefix: request.prefix, after: request.after, limit: limit + 1 };
         let (mut queues, header) = self.service.read(&query, freshness).await.map_err(status)?;
         let more = queues.len() > limit;

@@ -1,5 +1,5 @@
-//! An admin's calls on ZooKeeper's tree. `Kv.ImportNodes` compares nodes of another system with the
-//! tree, and writes those that differ. `Kv.SetNodeAcl` repairs ACLs.
+//! Admin calls that change the ZooKeeper tree. `Kv.ImportNodes` compares nodes exported from
+//! another system with the tree, and writes the nodes that differ. `Kv.SetNodeAcl` repairs ACLs.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -22,9 +22,9 @@ use crate::{
     errors::{invalid, refused, status},
 };
 
-/// Clients must not write this node, since Curator takes its data for the list of servers.
+/// Clients must not write this node, since Curator interprets its data as the list of servers.
 const CONFIG: &[u8] = b"/zookeeper/config";
-/// Limits for the ACLs that one log entry sets, so that it stays small and quick.
+/// Limits on how many ACLs one log entry sets, so that the entry stays small and quick to apply.
 const BATCH_NODES_MAX: usize = 100;
 const BATCH_BYTES_MAX: usize = 512 << 10;
 

@@ -17,7 +17,8 @@ use crate::{
     errors::{refused, refused_subject, requests_ended, status, stopping},
 };
 
-/// Maximum number of sessions in one response, and of keys listed for one session.
+/// Maximum number of sessions in one response. Also the maximum number of keys listed for one
+/// session.
 const PAGE_MAX: usize = 1000;
 /// Maximum number of ids in one message of a renewal stream.
 const IDS_PER_MESSAGE_MAX: usize = if RENEWALS_MAX < 1000 { RENEWALS_MAX } else { 1000 };
@@ -25,8 +26,8 @@ const IDS_PER_MESSAGE_MAX: usize = if RENEWALS_MAX < 1000 { RENEWALS_MAX } else 
 /// message waits for the renewal batching window, so a client can send at most this many messages
 /// per window.
 const RENEWALS_WAITING_MAX: usize = 256;
-/// Number of responses buffered for a client that doesn't read. Beyond it, the stream stops reading
-/// requests.
+/// Number of responses buffered for a client that doesn't read. When the buffer is full, the stream
+/// stops reading requests.
 const RENEW_BUFFER: usize = 16;
 
 /// The `Session` service.
@@ -125,7 +126,7 @@ impl session_server::Session for Session {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;
-        // Fetch one extra entry to detect another page.
+        // Fetch one extra entry to find out whether another page follows.
         let query = Sessions { after: request.after, limit: limit + 1 };
         let (mut sessions, header) = self.service.read(&query, freshness).await.map_err(status)?;
         let more = sessions.len() > limit;
@@ -153,8 +154,8 @@ fn subject_status(error: ServiceError) -> Status {
     }
 }
 
-/// Answers each renewal message as soon as it is done. Returns `None` once the client has closed
-/// its side.
+/// Answers each renewal message as soon as its renewals are done. Returns `None` once the client
+/// has closed its side.
 async fn renewals(
     service: &Service,
     mut asked: Streaming<v1::SessionRenewRequest>,

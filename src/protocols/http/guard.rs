@@ -1,20 +1,22 @@
-//! Blocks requests from other sites' pages. Any page that a user opens can send requests to every
-//! address that the user's machine reaches, including 127.0.0.1. So this guard runs before all HTTP
-//! routes on the client port. It doesn't affect other programs.
+//! Blocks requests from other sites' web pages. Any page that a user opens can send requests to
+//! every address that the user's machine can reach, including 127.0.0.1. So this guard runs before
+//! all HTTP routes on the client port. Clients other than browsers aren't affected.
 //!
-//! - **Names.** A page can point its own name at a member (DNS rebinding), and then has the
-//!   member's origin. So browsers are answered only under IP addresses, `localhost`, the members'
-//!   own names and those in `http_names`.
+//! - **Host names.** An attacker's page can point its own host name at a member (DNS rebinding),
+//!   and so get the same origin as the member. So a browser's request is answered only if its host
+//!   is an IP address, `localhost`, a member's own name, or a name in `http_names`.
 //! - **Origins.** A request that may change something is refused if another site's page sends it.
-//!   Pages of `http_origins` may send it, and read the answers (CORS).
+//!   Pages from the origins in `http_origins` may send such requests, and may read the responses
+//!   (CORS).
 //!
-//! **Detecting browsers.** Browsers don't always send `Origin` or `Sec-Fetch-Site`. Both are
-//! missing when a page reads from its own name over plain HTTP, as a rebound page does, and when an
-//! old browser sends a form. So [`may_be_a_browser`] also checks `Accept-Language`, which a page
-//! can empty but not omit, and the engine in `User-Agent`, which pages can change only in Firefox.
+//! **Detecting browsers.** Browsers don't always send `Origin` or `Sec-Fetch-Site`. Both headers
+//! are missing when a page reads from its own host over plain HTTP, as it does after DNS rebinding,
+//! and when an old browser submits a form. So [`may_be_a_browser`] checks two more headers. A page
+//! can make `Accept-Language` empty, but can't remove it. And only in Firefox can a page change the
+//! browser engine that `User-Agent` names.
 //!
-//! gRPC bypasses the guard: it needs HTTP/2, which browsers use only with TLS, and the certificate
-//! check defeats rebinding.
+//! gRPC bypasses the guard. gRPC needs HTTP/2, which browsers use only with TLS, and TLS's
+//! certificate check defeats rebinding.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -56,11 +58,11 @@ const HEADERS: HeaderValue =
     HeaderValue::from_static("authorization, content-type, if-match, if-none-match, last-event-id");
 const EXPOSED: HeaderValue = HeaderValue::from_static("etag, link, retry-after");
 
-/// The content security policy that forbids responses to run or load anything. The page has its own
-/// policy.
+/// The content security policy that forbids responses to run or load anything. The operators' page
+/// has its own policy.
 const RUN_NOTHING: HeaderValue = HeaderValue::from_static("default-src 'none'; frame-ancestors 'none'; sandbox");
 
-/// The middleware that blocks foreign pages. Clones share their settings.
+/// The middleware that blocks requests from other sites' pages. Clones share their settings.
 #[derive(Clone)]
 pub struct Guard(Arc<Allowed>);
 
@@ -71,7 +73,7 @@ struct Allowed {
 }
 
 impl Guard {
-    /// Creates a guard that accepts the members' names, these extra names, and pages of these
+    /// Creates a guard that accepts the members' names, these extra names, and pages from these
     /// origins.
     pub fn new(members: Members, names: Vec<String>, origins: Vec<String>) -> Self {
         Self(Arc::new(Allowed { names, origins, members }))
@@ -82,8 +84,8 @@ impl Guard {
         routes.layer(middleware::from_fn_with_state(self, pass))
     }
 
-    /// Checks a request. Returns its origin if that is another site which may read the response
-    /// (CORS).
+    /// Checks a request. Returns the request's origin if that origin is another site that is
+    /// allowed to read the response (CORS).
     fn check(&self, request: &Request) -> Result<Option<HeaderValue>, Problem> {
         let (headers, authority) = (request.headers(), authority(request)?);
         if !may_be_a_browser(headers) {
@@ -136,8 +138,9 @@ fn host_of(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-/// Returns the host that the request names. HTTP/2 has it in the URI and HTTP/1.1 in `Host`, and a
-/// proxy's client sends both. An unparsable name counts as none.
+/// Returns the host that the request names. HTTP/2 puts the host in the URI, and HTTP/1.1 puts it
+/// in the `Host` header. A request meant for a proxy has it in both places. A host that can't be
+/// parsed counts as missing.
 fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
     let named = request.headers().get_all(HOST).iter().map(HeaderValue::as_bytes);
     let named = named.chain(request.uri().authority().map(|authority| authority.as_str().as_bytes()));
@@ -153,8 +156,9 @@ fn authority(request: &Request) -> Result<Option<Authority>, Problem> {
 
 /// Whether a browser may have sent this request, judging by headers that a page can't remove.
 ///
-/// Browsers send both `Sec-Fetch-Site` and `Sec-Fetch-Mode`, or neither. That tells them from
-/// Node's `fetch`, which sends `Accept-Language` as they do, but only `Sec-Fetch-Mode`.
+/// Browsers send both `Sec-Fetch-Site` and `Sec-Fetch-Mode`, or neither. That distinguishes them
+/// from Node's `fetch`, which also sends `Accept-Language`, but sends `Sec-Fetch-Mode` without
+/// `Sec-Fetch-Site`.
 fn may_be_a_browser(headers: &HeaderMap) -> bool {
     let says = |name: &HeaderName| headers.contains_key(name);
     let resembles_one = says(&ACCEPT_LANGUAGE) || has_engine(headers);
@@ -167,7 +171,7 @@ fn has_engine(headers: &HeaderMap) -> bool {
     })
 }
 
-/// The site of the requesting page, if it isn't the member's own.
+/// The site of the requesting page, unless that is this member's own site.
 fn foreign(headers: &HeaderMap, authority: Option<&Authority>) -> Option<String> {
     let text = |name| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
     let is_own = |page: &String| {

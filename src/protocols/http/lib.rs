@@ -1,17 +1,17 @@
 //! The HTTP protocol, for `curl` and browsers.
 //!
 //! The client port serves the [`api`] under `/v1/` and the operators' [`page`] at `/`. The
-//! [`guard`] against foreign pages runs before both, and before other protocols' HTTP routes.
-//! [`monitoring`] has its own read-only port.
+//! [`guard`] blocks requests from other sites' pages. It runs before every HTTP route on that port,
+//! including the routes of other protocols. [`monitoring`] has its own read-only port.
 //!
-//! **The path of a request.** [`api`] finds the route by path and method in its files' tables,
-//! parses the name in the path and the route's parameters, and passes an [`Ask`](api::Ask) to the
-//! handler. The handler calls the [service](ringfence_service), and responds with the [`shapes`]
-//! that `ringfence --json` prints, or with a [`Problem`]. `/v1/openapi.json` is generated from the
-//! same tables.
+//! **How a request is handled.** Each file in [`api`] has a table of routes. The API finds the
+//! route by path and method, parses the name in the path and the query parameters, and passes an
+//! [`Ask`](api::Ask) to the handler. The handler calls the [service](ringfence_service). It
+//! responds with the same JSON [`shapes`] that `ringfence --json` prints, or with a [`Problem`].
+//! `/v1/openapi.json` is generated from the route tables.
 //!
-//! Read [`api`], then `api/keys.rs` for a read and a write, and `api/hold.rs` for a lock that lasts
-//! as long as its request. `browse/` has the operators' searches.
+//! Start with [`api`]. Then see `api/keys.rs` for a read and a write, and `api/hold.rs` for a lock
+//! that lasts as long as its request. `browse/` has the operators' searches.
 
 #![cfg(not(madsim))]
 

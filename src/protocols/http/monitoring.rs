@@ -17,7 +17,7 @@ use tokio::{net::TcpListener, task::JoinHandle};
 /// Opens the port, and serves it until the task is aborted.
 ///
 /// # Errors
-/// If the address is in use, not permitted, or not this machine's.
+/// Fails if the address is in use, may not be bound, or doesn't belong to this machine.
 pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinHandle<()>> {
     let listener = TcpListener::bind(listen).await?;
     let router = Router::new()
@@ -60,8 +60,9 @@ fn leads(status: &MemberStatus) -> bool {
 
 /// Formats this member's metrics for Prometheus. The leader adds its view of the other members.
 ///
-/// A starting member omits the values that it doesn't know yet. If it reported them too low,
-/// Prometheus would take the drop for a counter reset, and the following rise for new events.
+/// A starting member omits the values that it doesn't know yet. If the member reported values that
+/// are too low, Prometheus would mistake the drop for a counter reset, and would count the
+/// following rise as new events.
 fn text(status: &MemberStatus, lags: &BTreeMap<u64, u64>, others: &[MemberStatus]) -> String {
     let read = |value: u64| status.reachable.then_some(value);
     let applied = |value: u64| status.caught_up().then_some(value);

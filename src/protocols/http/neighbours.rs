@@ -1,13 +1,13 @@
 //! Lets the operators' page of one member check whether the other members are up.
 //!
-//! The page's content security policy allows it to call `/v1/pulse` on each member, and each member
-//! allows the other members' pages to read that path. The path needs no credentials, and reveals no
-//! key, lock or user.
+//! The page's content security policy allows the page to call `/v1/pulse` on each member, and each
+//! member allows the other members' pages to read that path. The path needs no credentials, and
+//! reveals no key, lock or user.
 
 use axum::http::HeaderValue;
 use ringfence_consensus::Member;
 
-/// The only path that pages may read across members.
+/// The only path that one member's page may read on another member.
 pub const PULSE_PATH: &str = "/v1/pulse";
 const OWN_CONNECTIONS: &str = "connect-src 'self'";
 
@@ -31,7 +31,8 @@ pub fn widen(policy: &HeaderValue, members: &[Member]) -> Option<HeaderValue> {
     HeaderValue::try_from([before, OWN_CONNECTIONS, &sources, after].concat()).ok()
 }
 
-/// Whether an origin is a member's page: by its address, as `localhost`, or by a configured name.
+/// Whether an origin belongs to a member's page. The origin may name the member by its address, as
+/// `localhost`, or by a configured name.
 pub fn is_page(origin: &HeaderValue, members: &[Member], names: &[String]) -> bool {
     let Some((scheme, authority)) = origin.to_str().ok().and_then(|origin| origin.split_once("://")) else {
         return false;

@@ -16,16 +16,17 @@ use serde::Serialize;
 /// The media type.
 pub const MEDIA_TYPE: &str = "application/problem+json";
 
-/// The status for a write with an unknown outcome, which no client or proxy may retry
+/// The HTTP status for a write with an unknown outcome. No client or proxy may retry such a write
 /// automatically.
 ///
-/// It is 499, which proxies log for a request that was abandoned before its outcome was known, and
-/// which no refusal uses. The other candidates don't work:
+/// Proxies log 499 for a request that was abandoned before its outcome was known, and no refusal
+/// uses this status. The other candidates don't work:
 ///
-/// - 5xx: Envoy's `5xx` policy retries all of them, and Go's retryablehttp all but 501.
-/// - 408, 413, 425 and 429: `curl --retry`, urllib3 or HAProxy retry them.
+/// - 5xx: Envoy's `5xx` policy retries every 5xx status, and Go's retryablehttp retries every one
+///   except 501.
+/// - 408, 413, 425 and 429: each is retried by at least one of `curl --retry`, urllib3 and HAProxy.
 /// - 409: Envoy's `retriable-4xx` policy retries it.
-/// - 2xx and 3xx: programs would take them for success.
+/// - 2xx and 3xx: programs would mistake them for success.
 const OUTCOME_UNKNOWN: u16 = 499;
 
 /// A refusal or an error.

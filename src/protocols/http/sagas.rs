@@ -1,10 +1,10 @@
-//! The parts of sagas' records that signals and the overview need. The records are ordinary keys,
-//! which `docs/patterns/sagas.md` describes.
+//! The fields of saga records that the signal route and the overview read. The records are ordinary
+//! keys, which `docs/patterns/sagas.md` describes.
 
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The separator between a saga's name and its records' keys.
+/// The separator that follows a saga's name in the keys of its records.
 pub const MARK: &str = "~saga/";
 const SHARES: u64 = 64;
 

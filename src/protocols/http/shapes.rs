@@ -10,7 +10,8 @@ use ringfence_proto::v1;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// Bytes as a string if they are UTF-8. Otherwise the matching `…_base64` field holds them.
+/// Bytes as a string, if they are valid UTF-8. Otherwise this is `None`, and the matching
+/// `…_base64` field holds the bytes.
 type Text = Option<String>;
 
 fn text(bytes: &[u8]) -> (Text, Text) {
@@ -201,7 +202,7 @@ pub struct Session {
     ttl_ms: u64,
     remaining_ms: u64,
     opened_wall_ms: u64,
-    /// How many keys and claims are bound to it.
+    /// How many keys and claims are bound to the session.
     keys: u64,
 }
 
@@ -376,6 +377,6 @@ pub struct Cluster {
     pub answered_by: u64,
     /// All members, sorted by id.
     pub members: Vec<Member>,
-    /// How to rescue the data, if a majority of the voters has lost theirs.
+    /// How to rescue the data, if a majority of the voters has lost its data.
     pub rescue: Option<String>,
 }

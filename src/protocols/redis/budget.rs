@@ -1,8 +1,8 @@
 //! The time and memory limits for one run of a job (a command, an `EXEC` or a script).
 //!
 //! A job first runs on its connection's task with a small budget, which suffices for the scripts of
-//! lock libraries. Only a job that exceeds it runs again, on a bounded thread pool. So scripts that
-//! loop occupy the pool, but don't delay lock operations.
+//! lock libraries. A job that exceeds the small budget runs again with the full budget, on a
+//! bounded thread pool. So long-running scripts occupy the pool, but don't delay lock operations.
 
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     deadline: Instant,
-    /// The bytes of data that the job may still handle. It is also the memory limit for its Lua
-    /// interpreter.
+    /// The bytes of data that the job may still handle. This is also the memory limit for the job's
+    /// Lua interpreter.
     pub bytes: usize,
     /// The limit on Lua instructions. It stops a script even if the clock doesn't advance, as in
     /// the simulation.

@@ -1,5 +1,5 @@
-//! Executes a job: runs it on the local state and commits the result, and runs it again if that
-//! state turns out to be outdated.
+//! Executes a job: runs it on the local state, and commits the result. If that state turns out to
+//! be outdated, the job runs again.
 
 use std::{num::NonZero, sync::Arc, time::Duration};
 
@@ -22,13 +22,15 @@ use crate::{
     turns::{Turn, Turns},
 };
 
-/// Maximum number of threads for long jobs. They also get at most half of the processors.
+/// Maximum number of threads for long jobs. The pool is also limited to half the number of
+/// processors.
 const THREADS_MAX: usize = 4;
 /// The longest wait for this member to apply its own write. After a timeout, the next job may see
 /// an old state and have to run again.
 const APPLY_TIMEOUT: Duration = Duration::from_millis(250);
-/// The longest time that this member holds back its next job on a contended key, so that other
-/// members get a chance. The pause grows with the write's duration, which can include an election.
+/// The longest time that this member delays its next job on a contended key, so that other members
+/// get a chance to write the key. The delay grows with the duration of the last write. It needs a
+/// cap, because a write can last through an election.
 const YIELD_MAX: Duration = Duration::from_millis(200);
 const CONFLICTS: Error =
     Error::fixed("TRYAGAIN other clients kept changing the command's keys, or the cluster is slow; nothing was done");
@@ -47,7 +49,7 @@ pub struct Done {
     pub reply: Reply,
     pub database: u8,
     pub seen: Versions,
-    /// The revision after its write; 0 if it only read.
+    /// The revision after the job's write; 0 if the job only read.
     pub revision: Revision,
 }
 
@@ -56,8 +58,8 @@ pub struct Done {
 struct Progress {
     /// The member has caught up since the job arrived.
     is_fresh: bool,
-    /// The member has applied an entry that was timestamped after the job arrived, so its clock is
-    /// current.
+    /// The member has applied an entry that was timestamped after the job arrived, so the state's
+    /// clock is current.
     has_clock: bool,
     /// The job has exceeded the small budget.
     is_long: bool,
@@ -68,7 +70,7 @@ enum Next {
     /// The draft is still valid.
     Proceed,
     Rerun,
-    /// Run the job again, unless its time for conflicts is used up.
+    /// Run the job again, unless its time limit for retrying conflicts has passed.
     Conflict,
     Finish(Revision),
 }
@@ -130,8 +132,8 @@ impl Executor {
 
     async fn require_level(&self, service: &Service) -> Result<(), ServiceError> {
         service.catch_up().await?;
-        // A new cluster's leader raises the level at once, which creates revision 1, so wait
-        // briefly for that.
+        // A new cluster's leader raises the feature level at once, which creates revision 1, so
+        // wait briefly for that.
         let _ = timeout(Duration::from_secs(1), self.replica.wait_revision(1)).await;
         match self.replica.level() {
             LEVEL_TREE.. => Ok(()),
@@ -139,8 +141,8 @@ impl Executor {
         }
     }
 
-    /// Decides what a draft needs next, and does it: catch up, refresh the clock, wait for the
-    /// keys, or commit.
+    /// Decides on the next step for a draft, and takes that step: catch up, refresh the clock, wait
+    /// for exclusive access to the keys, or commit.
     async fn advance(
         &self,
         service: &Service,
@@ -191,8 +193,8 @@ impl Executor {
         Ok(Next::Conflict)
     }
 
-    /// Releases the job's keys once this member has applied the write, or later if other members
-    /// contend for them.
+    /// Releases the job's keys once this member has applied the write. If other members contend for
+    /// those keys, the release is delayed further.
     fn end_turn(&self, turn: Turn, revision: Revision, write_time: Duration) {
         if self.replica.revision() >= revision && !turn.is_contended() {
             return;
@@ -237,7 +239,7 @@ async fn applied(replica: &Replica, revision: Revision) {
     }
 }
 
-/// Returns the reply to a halted job.
+/// Returns the error reply for a halted job.
 pub fn explain(halt: Halt) -> Error {
     match halt {
         Halt::Exceeded(exceeded) => exceeded.into(),

@@ -19,8 +19,8 @@ pub enum Failure {
     Close,
 }
 
-/// The error for a member that can't serve now. Most clients retry it. Jedis and go-redis recognize
-/// it by its first words, so those must not change.
+/// The error for a member that can't serve now. Most clients retry after this error. Jedis and
+/// go-redis recognize it by its first words, so those words must not change.
 pub fn loading(why: impl std::fmt::Display) -> Error {
     Error::new(format!("LOADING Redis is loading the dataset in memory. Ringfence: {why}. Try again"))
 }

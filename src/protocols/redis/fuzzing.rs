@@ -18,7 +18,8 @@ use crate::{
 /// Parses the bytes as a connection's requests, and runs their commands on a new state.
 ///
 /// # Panics
-/// If parsing depends on how the bytes are split into reads, or a job's transaction fails.
+/// If the parsed requests depend on how the bytes are split into reads, or if a job's transaction
+/// fails.
 pub fn redis_requests(bytes: &[u8]) {
     let requests = parse(bytes, bytes.len().max(1));
     assert_eq!(requests, parse(bytes, 3));

@@ -2,7 +2,7 @@
 
 use crate::{limits::PATTERN_BYTES_MAX, reply::Error};
 
-/// Checks a pattern's length, and returns the bytes with which every match begins.
+/// Checks a pattern's length, and returns the literal prefix that every matching name has.
 pub fn prefix(pattern: &[u8]) -> Result<&[u8], Error> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(Error::new(format!("ERR a pattern may have at most {PATTERN_BYTES_MAX} bytes")));
@@ -10,8 +10,8 @@ pub fn prefix(pattern: &[u8]) -> Result<&[u8], Error> {
     Ok(pattern.split(|byte| b"*?[\\".contains(byte)).next().unwrap_or_default())
 }
 
-/// Whether a name matches a pattern. It backtracks only to the last `*`, so the time is never
-/// exponential.
+/// Whether a name matches a pattern. Matching backtracks only to the last `*`, so its running time
+/// is never exponential.
 pub fn matches(mut pattern: &[u8], mut name: &[u8]) -> bool {
     let mut retry = None;
     while let [byte, rest @ ..] = name {

@@ -29,7 +29,7 @@ pub enum Work {
     Transaction(Vec<Step>, Versions),
 }
 
-/// Work that takes effect as a whole, or not at all.
+/// Work that takes effect atomically: either completely, or not at all.
 pub struct Job {
     pub database: u8,
     pub work: Work,
@@ -90,8 +90,8 @@ impl Draft {
     }
 
     /// Builds the transaction that commits this draft. A transaction's lists have a length limit,
-    /// so long ones are split into nested transactions, with all operations inside the innermost
-    /// comparisons.
+    /// so long lists are split across nested transactions. All operations are placed below the
+    /// innermost comparisons, so they run only if every comparison holds.
     pub fn transaction(&self) -> Txn {
         let mut compare = Vec::with_capacity(2 * self.seen.keys.len());
         for (key, Version { revision, end_ms }) in &self.seen.keys {
@@ -102,8 +102,8 @@ impl Draft {
                 compare.push(Compare::new(key.clone(), Relation::Equal, Target::End(*end_ms)));
             }
         }
-        // Require that no key was created under a listed prefix since the listing. Otherwise two
-        // jobs could both find no key there, and both create one.
+        // Require that no key was created under a prefix since the job listed that prefix.
+        // Otherwise two jobs could both find no key there, and both create one.
         let is_listed = Target::CreateRevision(self.seen.listed_at + 1);
         compare.extend(self.seen.lists.iter().map(|prefix| Compare {
             span: Span::Prefix(prefix.clone()),

@@ -1,25 +1,29 @@
-//! Serves Redis' lock libraries from the replicated state. Key `x` of database 0 is the key
-//! `redis/0/x`, and a TTL is the key's expiry time.
+//! Serves Redis' lock libraries from the replicated state. Key `x` of database 0 is stored as the
+//! key `redis/0/x`, and a Redis TTL is stored as the key's expiry time.
 //!
-//! **A command**, an `EXEC` or a script is one *job*. The member runs it on an *overlay* over its
-//! replica, which gives a *draft*: the reply, the keys that the job saw, and its changes. A draft
-//! without changes is answered once the member has caught up. Any other becomes one transaction
-//! that compares every key that the job saw. If a comparison fails, the job runs again.
+//! **Jobs.** A command, an `EXEC` or a script is one *job*. The member runs the job on an
+//! *overlay*, which collects writes without changing the replica. The result is a *draft*: the
+//! reply, the keys that the job read, and the job's changes. If the draft has no changes, the
+//! member replies once it has caught up with the cluster. A draft with changes becomes one
+//! transaction, which checks that every key that the job read is unchanged. If that check fails,
+//! the job runs again.
 //!
 //! **Invariants.**
 //!
-//! - A job has no effect but its draft, so the member may run it any number of times.
-//! - A job sees no key that its caller may not read, and every write passes `Service::write`.
-//! - A job that reads the clock sees a timestamp from after its arrival.
-//! - A key with a new owner has a new creation revision, which is its token.
+//! - Running a job only produces a draft, so the member may run a job any number of times.
+//! - A job sees only keys that its caller may read, and every write goes through `Service::write`.
+//! - A job that reads the clock sees a timestamp from after the job arrived.
+//! - When a lock's key gets a new owner, the key gets a new creation revision, which is the owner's
+//!   fencing token.
 //! - A connection closes rather than skip a message or guess a write's outcome.
 //!
-//! | files | job | |---|---|
-//! | `request`, `reply`, `numbers`, `glob` | the protocol's syntax |
+//! | files | purpose |
+//! |---|---|
+//! | `request`, `reply`, `numbers`, `glob` | parse and encode the protocol |
 //! | `value`, `overlay`, `budget`, `commands`, `sandbox`, `job` | run a job, without any waiting |
 //! | `turns`, `executor`, `failure` | make a job take effect |
-//! | `scripts`, `subscribers`, `sentinel`, `shared` | the state that connections share |
-//! | `socket`, `connection` | one connection |
+//! | `scripts`, `subscribers`, `sentinel`, `shared` | hold the state that connections share |
+//! | `socket`, `connection` | serve one connection |
 
 mod budget;
 mod commands;

@@ -9,21 +9,21 @@ pub const DATABASES: u8 = 16;
 /// Maximum total bytes of a request's arguments, which is what fits into a transaction. A larger
 /// request closes the connection.
 pub const REQUEST_BYTES_MAX: usize = limits::REQUEST_BYTES_MAX;
-/// Maximum number of arguments in a request, since even an empty one takes memory. A request with
-/// more closes the connection.
+/// Maximum number of arguments in a request, since even an empty argument takes memory. A request
+/// with more closes the connection.
 pub const ARGUMENTS_MAX: usize = 1 << 16;
 /// Maximum bytes of an inline request, as in Redis.
 pub const LINE_BYTES_MAX: usize = 64 << 10;
 /// The approximate memory overhead of an argument or an element, beyond its own bytes.
 pub const ITEM_BYTES: usize = 32;
 
-/// Maximum number of keys and channels in one job. Each needs two comparisons and an operation, and
-/// all must fit into a transaction.
+/// Maximum number of keys and channels in one job. Each key needs two comparisons and an operation,
+/// and the whole job must fit into one transaction.
 pub const KEYS_MAX: usize = 800;
-/// The longest TTL that the state allows, 285 years. Longer TTLs are shortened to it.
+/// The longest TTL that the state allows, 285 years. Longer TTLs are shortened to this value.
 pub const TTL_MS_MAX: u64 = limits::at(LEVEL_TREE).ttl_ms_max;
-/// An absolute expiry time more than this far (ten years) ahead of the state's clock must have been
-/// computed from a wall clock.
+/// An absolute expiry time more than this far (ten years) ahead of the state's clock is assumed to
+/// have been computed from a wall clock.
 pub const DEADLINE_AHEAD_MS_MAX: i64 = 10 * 365 * 86_400_000;
 /// Maximum bytes of a pattern. Matching takes up to this many steps for each byte of a name.
 pub const PATTERN_BYTES_MAX: usize = 1024;
@@ -39,7 +39,8 @@ pub const RUN_BYTES_MAX: usize = 16 << 20;
 /// Maximum bytes of a script's source. Lua's parser can't be interrupted, and takes quadratic time
 /// in the worst case.
 pub const SCRIPT_BYTES_MAX: usize = 64 << 10;
-/// Maximum bytes of a member's script cache. Beyond it the oldest scripts are evicted.
+/// Maximum bytes of a member's script cache. When the cache is full, the oldest scripts are
+/// evicted.
 pub const SCRIPT_CACHE_BYTES_MAX: usize = 16 << 20;
 /// How long the cluster keeps a loaded script, for the members that haven't cached it.
 pub const SCRIPT_KEPT_MS: u64 = 86_400_000;
@@ -53,13 +54,13 @@ pub const SUBSCRIPTIONS_MAX: usize = 10_000;
 pub const SUBSCRIPTION_BYTES: usize = 1024;
 /// Once this many bytes are unsent, the member runs no further command until the client reads.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// Maximum bytes of pipelined requests that wait to run, and also of the commands queued after a
-/// `MULTI`.
+/// Maximum bytes of pipelined requests that are waiting to run. The same limit applies to the
+/// commands queued after a `MULTI`.
 pub const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The bytes that every connection may buffer, regardless of the other connections.
 pub const BUFFER_BYTES_FREE: usize = 32 << 10;
-/// The bytes that all connections together may buffer beyond `BUFFER_BYTES_FREE` each. When they
-/// are used up, a connection whose buffers grow is closed.
+/// The size in bytes of a pool that all connections share for buffering beyond their own
+/// `BUFFER_BYTES_FREE`. When the pool is used up, a connection whose buffers grow is closed.
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
 /// How long a closing connection waits for the client to read its last reply.
 pub const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);

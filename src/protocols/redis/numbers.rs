@@ -13,7 +13,7 @@ pub fn float(text: &[u8]) -> Option<f64> {
     std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())
 }
 
-/// Formats a number as the shortest text that parses back to it.
+/// Formats a number as the shortest text that parses back to the same number.
 pub fn show(number: f64) -> String {
     if number == 0.0 || !number.is_finite() || (1e-4..1e17).contains(&number.abs()) {
         return number.to_string();

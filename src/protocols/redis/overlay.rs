@@ -52,7 +52,7 @@ impl Version {
     }
 }
 
-/// Why a whole job ends at once. A script can't catch it.
+/// The reason why a whole job is aborted at once. A script can't catch such an abort.
 #[derive(Clone, Debug)]
 pub enum Halt {
     Forbidden(Need),
@@ -92,7 +92,8 @@ struct Slot {
     end: PutEnd,
     value_written: bool,
     end_written: bool,
-    /// The key must be created anew, so that the lock's new owner gets a new fencing token.
+    /// The write must give the key a new creation revision, so that the lock's new owner gets a new
+    /// fencing token.
     anew: bool,
 }
 
@@ -110,7 +111,8 @@ impl<'a> Overlay<'a> {
         Self { around, database, budget, seen: Seen::default(), changes: Changes::default(), halted: None }
     }
 
-    /// Ends the job. The returned error only unwinds it, and reaches no client.
+    /// Aborts the job. The returned error serves only to unwind the job, and never reaches a
+    /// client.
     pub fn halt(&mut self, why: Halt) -> Error {
         self.halted.get_or_insert(why);
         Error::fixed("ERR halted")
@@ -129,7 +131,8 @@ impl<'a> Overlay<'a> {
         if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys)) }
     }
 
-    /// Returns a key's version in the state, and records that the job's result depends on it.
+    /// Returns a key's version in the state, and records that the job's result depends on that
+    /// version.
     pub fn see(&mut self, key: &Bytes) -> Result<Version, Error> {
         check_length(key)?;
         self.require(Need::Read(Span::Key(key.clone())))?;
@@ -265,8 +268,8 @@ impl<'a> Overlay<'a> {
         Ok(self.around.state.key_ref(&key_of(self.database, name)).map(|found| found.create_revision))
     }
 
-    /// Visits the names that match a pattern. The job conflicts with new keys under the pattern's
-    /// prefix, but not with other changes there.
+    /// Visits the names that match a pattern. The job then conflicts with any write that creates a
+    /// key under the pattern's prefix, but not with other writes under that prefix.
     pub fn list(&mut self, pattern: &[u8], mut visit: impl FnMut(&[u8]) -> usize) -> Result<(), Error> {
         let (prefix, skipped) = (key_of(self.database, glob::prefix(pattern)?), key_of(self.database, b"").len());
         self.require(Need::Read(Span::Prefix(prefix.clone())))?;

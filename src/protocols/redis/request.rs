@@ -26,8 +26,8 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// Takes the next whole request out of the input. It has at least one word. After an error,
-    /// the connection must close.
+    /// Takes the next whole request out of the input. The request has at least one word. After an
+    /// error, the connection must close.
     pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Vec<Bytes>>, Error> {
         while self.missing == 0 {
             match input.first() {
@@ -93,7 +93,7 @@ fn broken(why: &str) -> Error {
     Error::new(format!("ERR Protocol error: {why}"))
 }
 
-/// Reads the number after a line's first byte, and returns it with the line's length.
+/// Reads the number after a line's first byte, and returns the number and the line's length.
 fn header(input: &[u8], invalid: &str) -> Result<Option<(i64, usize)>, Error> {
     let Some(end) = input.iter().take(HEADER_BYTES_MAX).position(|byte| *byte == b'\n') else {
         return if input.len() < HEADER_BYTES_MAX { Ok(None) } else { Err(broken(invalid)) };
@@ -121,7 +121,7 @@ pub fn words(mut line: &[u8]) -> Option<Vec<Bytes>> {
     }
 }
 
-/// Appends the text up to the closing quote to the word, and returns the rest.
+/// Appends the text up to the closing quote to the word, and returns the text after that quote.
 fn quoted<'a>(quote: u8, mut text: &'a [u8], word: &mut Vec<u8>) -> Option<&'a [u8]> {
     let digit = |byte: &u8| char::from(*byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     loop {

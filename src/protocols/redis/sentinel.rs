@@ -1,7 +1,8 @@
-//! Answers as a Sentinel, so that clients with a list of all members find one that serves.
+//! Answers as a Redis Sentinel, so that a client that is configured with all members' addresses can
+//! find a working member.
 //!
-//! Every member accepts writes, but each still names the leader as the master, because some clients
-//! reconnect whenever two Sentinels disagree. There are no replicas.
+//! Every member accepts writes. But all members name the leader as the master, because some clients
+//! reconnect whenever two Sentinels disagree. No Redis replicas are reported.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -24,10 +25,10 @@ use crate::{
 /// asking.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 /// The master name that Redis' documentation uses. Clients may ask for this name or for the
-/// cluster's.
+/// cluster's name.
 const USUAL_NAME: &str = "mymaster";
 
-/// Each member's address without and with TLS.
+/// Each member's two addresses: the plain one, and the one with TLS.
 type Addresses = BTreeMap<u64, [String; 2]>;
 type Refresh = Shared<BoxFuture<'static, ()>>;
 
@@ -80,7 +81,8 @@ impl Sentinel {
         })
     }
 
-    /// Returns the master's id, and the host and port of each member that has this kind of port.
+    /// Returns the master's id, and the host and port of each member that has a TLS port (if `tls`
+    /// is set) or a plain port (otherwise).
     async fn survey(&self, tls: bool) -> Result<(u64, BTreeMap<u64, (String, String)>), Error> {
         let refresh = self.refresh();
         // Wait for the refresh only if the master's address is unknown, because an unresponsive

@@ -32,15 +32,16 @@ pub struct Shared {
     pub(crate) executor: Executor,
     pub(crate) scripts: Scripts,
     pub(crate) sentinel: Sentinel,
-    /// The total bytes that connections buffer beyond `BUFFER_BYTES_FREE` each.
+    /// The total bytes that all connections buffer, not counting each connection's first
+    /// `BUFFER_BYTES_FREE` bytes.
     pub(crate) buffered: Arc<AtomicUsize>,
     pub(crate) last_client_id: AtomicI64,
     pub(crate) started: Instant,
 }
 
 impl Shared {
-    /// Creates the shared state, and observes the replica if a port is configured. It writes
-    /// nothing to the cluster until a client does.
+    /// Creates the shared state, and observes the replica if a port is configured. Nothing is
+    /// written to the cluster until a client writes.
     pub fn new(settings: Settings, cluster: &str, member: u64, replica: Arc<Replica>, members: Members) -> Arc<Self> {
         let executor = Executor::new(replica, member);
         if settings.listen.or(settings.tls_listen).is_some() {

@@ -1,5 +1,5 @@
-//! A stream with an input and an output buffer, which count against the member's limit on all
-//! buffers.
+//! A stream with an input buffer and an output buffer. Both count against the member's limit on the
+//! buffers of all connections.
 
 use std::{
     future::poll_fn,
@@ -32,8 +32,8 @@ pub struct Socket {
     stream: Box<dyn Stream>,
     pub input: BytesMut,
     pub output: BytesMut,
-    /// The bytes that the connection holds outside the input and output buffers. They count against
-    /// the same limit.
+    /// The bytes that the connection holds outside the input and output buffers. They also count
+    /// against the member's limit on buffers.
     pub held: usize,
     input_ended: bool,
     all_buffered: Arc<AtomicUsize>,
@@ -65,8 +65,8 @@ impl Socket {
         Poll::Ready(Closed)
     }
 
-    /// Sends all of the output. It keeps reading meanwhile, or a client that sends a whole pipeline
-    /// before it reads any reply would deadlock.
+    /// Sends all of the output. Keeps reading meanwhile, because otherwise a client that sends a
+    /// whole pipeline before it reads any reply would deadlock.
     pub async fn flush(&mut self) -> Result<(), Closed> {
         poll_fn(|context| {
             let sent = self.poll_send(context);
@@ -129,7 +129,7 @@ impl Drop for Socket {
     }
 }
 
-/// Frees an empty buffer that a large message has left behind.
+/// Frees a buffer that is empty, but is still large because it held a large message.
 fn shrink(buffer: &mut BytesMut) {
     if buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES_FREE) {
         *buffer = BytesMut::new();

@@ -15,8 +15,7 @@ use crate::glob;
 /// patterns.
 const MATCHING_TIME_MAX: Duration = Duration::from_millis(2);
 
-/// The key prefix for channels. A message on channel `x` is a write to the key with this prefix and
-/// `x`.
+/// The key prefix for channels. A message on channel `x` is a write to the key `redis/channel/x`.
 pub const CHANNELS: &[u8] = b"redis/channel/";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +36,8 @@ impl Subscribers {
         Subscriber(self.clone(), (kind, name))
     }
 
-    /// Counts a channel's subscribers. Patterns that aren't reached within the time limit are left
-    /// out, so that other clients' patterns can't make a job fail.
+    /// Counts a channel's subscribers. Pattern subscriptions that can't be checked within the time
+    /// limit are left out, so that other clients' patterns can't make a job fail.
     pub fn count(&self, channel: &Bytes) -> usize {
         let (all, begun) = (self.0.lock(), Instant::now());
         let patterns = all.range((Kind::Pattern, Bytes::new())..).take_while(|_| begun.elapsed() < MATCHING_TIME_MAX);

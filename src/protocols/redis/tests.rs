@@ -68,7 +68,8 @@ fn the_command_table_is_sorted() {
     assert!(commands::ALL.is_sorted_by(|one, next| one.name < next.name));
 }
 
-/// This test also checks that no command panics on any argument, or writes before it fails.
+/// This test also checks that no command panics on any argument, and that no command writes before
+/// it fails.
 #[test]
 fn only_write_commands_write_and_only_with_permission() {
     let mut alone = Alone::new();

@@ -1,9 +1,9 @@
-//! Per-key mutexes (turns), so that a member's jobs write a key one after another.
+//! Per-key mutexes, called *turns*, which make a member's jobs write a key one after another.
 //!
-//! Without turns, all clients that poll a lock would propose a write each time it is released. With
-//! turns, each member proposes only one. The leader's clients see a release first, and would nearly
-//! always win. So after a member has written a key that other members want, it delays its next job
-//! on that key.
+//! Without turns, every client that polls a lock would propose a write each time the lock is
+//! released. With turns, each member proposes only one write. The leader's clients see a release
+//! first, and would nearly always win the lock. So after a member has written a key that other
+//! members also want, that member delays its next job on the key.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ pub struct Turns {
     conflicts: Mutex<BTreeMap<Bytes, Instant>>,
 }
 
-/// A job's exclusive access to its keys on this member. Dropping it releases them.
+/// A job's exclusive access to its keys on this member. Dropping the turn releases the keys.
 pub struct Turn {
     turns: Arc<Turns>,
     keys: Vec<Bytes>,

@@ -1,8 +1,9 @@
-//! Redis' types, and their form in the state.
+//! Redis' value types, and how they are stored in the state.
 //!
-//! A string is stored unchanged. Any other value is [`MAGIC`], a letter for its type, and its
-//! items, each prefixed with its length in four big-endian bytes. A string that begins with the
-//! magic is stored as one such item. Stored data depends on this form.
+//! A string is stored unchanged. Any other value is stored as [`MAGIC`], then a letter for its
+//! type, then its items. Each item is prefixed with its length in four big-endian bytes. A string
+//! that itself begins with `MAGIC` is stored in that format too, as a single item. Existing data
+//! depends on this format, so it must not change.
 
 use std::collections::{BTreeMap, VecDeque};
 

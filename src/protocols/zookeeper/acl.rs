@@ -1,4 +1,4 @@
-//! ACLs and identities in the protocol's form.
+//! Converts ACLs and identities to and from the form that ZooKeeper's protocol uses.
 
 use std::net::IpAddr;
 

@@ -1,7 +1,7 @@
-//! Finds the entries of a map that are at or above a path.
+//! Finds the entries of a map whose keys are a given path or its ancestors.
 //!
-//! Looking up each ancestor would cost the square of the path's length. A search in the ordered map
-//! skips all ancestors without an entry in one step.
+//! Looking up each ancestor separately would take time quadratic in the path's length. One search
+//! in the ordered map instead skips all the ancestors that have no entry.
 
 use std::{collections::BTreeMap, iter::from_fn, ops::Bound, sync::Arc};
 
@@ -14,11 +14,12 @@ pub fn nearest<'a, T>(map: &'a PathMap<T>, path: &[u8]) -> Option<&'a T> {
 }
 
 /// Looks up the ancestors of many paths in a row. It reuses the results for the prefix that a path
-/// shares with the previous one, so deleting a deep subtree costs about one search in total.
+/// shares with the previous path, so deleting a deep subtree costs about one search in total.
 pub struct Ancestors<'a, T> {
     map: &'a PathMap<T>,
     last: &'a [u8],
-    /// The entries for `last` with the lengths of their paths, topmost first.
+    /// The entries found at and above the path `last`, topmost first. Each is paired with the
+    /// length of its own path.
     found: Vec<(usize, &'a T)>,
 }
 

@@ -11,14 +11,14 @@ use crate::{limits::EVENT_BYTES_MAX, traffic::Traffic};
 /// Why a connection closes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Closed {
-    /// The client disconnected, closed its session, or sent a request on which ZooKeeper closes the
-    /// connection.
+    /// The client disconnected, closed its session, or sent a request that makes ZooKeeper close
+    /// the connection.
     ByClient,
     /// The client sent nothing for its whole timeout.
     Silent,
     /// The session expired, or moved to another connection.
     SessionGone,
-    /// This member stops, lacks a majority, or doesn't know a write's outcome.
+    /// This member is stopping, has lost its majority, or doesn't know a write's outcome.
     Unavailable,
     /// This member installed a snapshot, so it can't deliver the events that the snapshot skipped.
     Snapshot,
@@ -69,7 +69,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Queues an event. Closes the connection if too many wait.
+    /// Queues an event. Closes the connection if too many events are already queued.
     pub fn notify(&self, notice: Notice) {
         let mut mailbox = self.mailbox.lock();
         if mailbox.bytes > EVENT_BYTES_MAX {
@@ -99,7 +99,7 @@ impl Client {
         mailbox.closed.map_or(Ok(notice), Err)
     }
 
-    /// Returns the bytes of the unsent events.
+    /// Returns the total size in bytes of the unsent events.
     pub fn notice_bytes(&self) -> Result<usize, Closed> {
         let mailbox = self.mailbox.lock();
         mailbox.closed.map_or(Ok(mailbox.bytes), Err)

@@ -24,9 +24,10 @@ pub struct Settings {
     pub timeout_ms_min: u64,
     /// The longest session timeout that a client gets.
     pub timeout_ms_max: u64,
-    /// The longest request, as ZooKeeper's `jute.maxbuffer`.
+    /// The maximum size of a request in bytes, like ZooKeeper's `jute.maxbuffer`.
     pub request_bytes_max: u64,
-    /// How long a container that is created through this member outlives its last child.
+    /// How long a container node is kept after its last child is deleted. Applies to containers
+    /// that are created through this member.
     pub container_ms: u64,
     /// Whether hard quotas refuse writes. If false, they only log a warning.
     pub hard_quotas: bool,
@@ -58,14 +59,15 @@ pub struct Frontend {
     pub(crate) readiness: Readiness,
     pub(crate) watches: Arc<Watches>,
     pub(crate) quotas: Arc<Quotas>,
-    /// The total bytes that connections buffer beyond `BUFFER_BYTES_FREE` each.
+    /// The total bytes that all connections buffer, not counting each connection's first
+    /// `BUFFER_BYTES_FREE` bytes.
     pub(crate) buffered: AtomicUsize,
     pub(crate) log: Log,
 }
 
 impl Frontend {
-    /// Creates the shared state, and observes the replica if a port is configured. It writes
-    /// nothing to the cluster until a client connects.
+    /// Creates the shared state, and observes the replica if a port is configured. Nothing is
+    /// written to the cluster until a client connects.
     pub fn new(settings: Settings, replica: Arc<Replica>, members: Members, readiness: Readiness) -> Arc<Self> {
         let (watches, quotas) = (Arc::new(Watches::default()), Arc::new(Quotas::default()));
         if settings.listen.or(settings.tls_listen).is_some() {

@@ -25,9 +25,10 @@ pub struct Admitted {
     pub client: Arc<Client>,
     /// The sequence number of the client's next write.
     pub sequence: u64,
-    /// The newest zxid that the client has seen. It may have missed the events of later zxids.
+    /// The newest zxid that the client has seen. The client may have missed the events of later
+    /// zxids.
     pub seen: Revision,
-    /// The session lives for at least its timeout from this moment.
+    /// The session stays alive for at least its timeout, counted from this time.
     pub renewed: Instant,
 }
 
@@ -37,8 +38,8 @@ enum Greeting {
 }
 
 enum Denied {
-    /// The session certainly doesn't exist, or the password is wrong. The client is told that it
-    /// has expired.
+    /// The session certainly doesn't exist, or the password is wrong. The client is told that its
+    /// session has expired.
     Expired,
     /// The connection closes without an answer, and the client tries another member.
     Unavailable,
@@ -158,8 +159,9 @@ async fn admit(
         // member's state is wrong, not merely old.
         service.taking_part().await?;
     } else {
-        // This member has caught up, so a session that it doesn't know is gone. Report the expiry
-        // before checking the zxid, or clients of a replaced cluster would retry forever.
+        // This member has caught up, so if it doesn't know the session, the session is gone. Report
+        // the expiry before checking the zxid. Otherwise clients of a replaced cluster would retry
+        // forever.
         if request.session != 0 && frontend.replica.state().1.session_ref(client.session).is_none() {
             return Err(Denied::Expired);
         }
@@ -174,8 +176,8 @@ async fn admit(
         {
             (client.timeout, sequence) = (Duration::from_millis(ttl_ms), last + 1);
         }
-        // Catch up, so that the client sees every write from its former connection, even an
-        // unanswered one.
+        // Catch up, so that the client sees every write from its former connection, even a write
+        // that was never answered.
         service.catch_up().await?;
     }
     let client = Arc::new(client);

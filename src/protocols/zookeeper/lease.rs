@@ -1,8 +1,8 @@
 //! Keeps a connection's session alive as long as its client sends messages.
 //!
-//! After each message, a renewal starts within a third of the session timeout. If the renewal takes
-//! another third, the connection closes, which leaves the client the last third to reach another
-//! member.
+//! After each message, a renewal starts within a third of the session timeout. If the renewal
+//! hasn't finished after another third, the connection closes. That leaves the client the last
+//! third to reach another member.
 
 use std::{
     pin::Pin,
@@ -71,8 +71,9 @@ impl Lease {
         }
     }
 
-    /// Returns the last renewal for a closing connection, if one is due or in flight. Without it,
-    /// the session would expire less than a full timeout after the client's last message.
+    /// Returns a final renewal for a closing connection, if a renewal is due or in flight. Without
+    /// that renewal, the session would expire less than a full timeout after the client's last
+    /// message.
     pub fn owed(&mut self) -> Option<BoxFuture<'static, Result<Instant, Closed>>> {
         if self.heard { Some(self.renew()) } else { self.renewal.take() }
     }

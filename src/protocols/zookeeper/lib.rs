@@ -1,25 +1,27 @@
 //! ZooKeeper's client protocol, served from the core's tree of nodes. A zxid is a revision.
 //!
-//! **A connection** is one task. Its handshake opens or attaches a session. Then requests enter a
-//! queue, and only the first in the queue is answered. Writes are proposed before they reach the
-//! head of the queue, one group at a time. An observer of applied entries puts events into the
-//! mailboxes of watching clients.
+//! **Connections.** Each connection is one task. Its handshake opens a session, or attaches to an
+//! existing session. Requests then enter a queue, and are answered in order from its head. Writes
+//! don't wait to reach the head: they are proposed earlier, one group at a time. As log entries are
+//! applied, an observer puts events into the mailboxes of the clients that watch the changed nodes.
 //!
 //! **Invariants.**
 //!
-//! - A read sees the writes that its connection sent before it, and none sent after it.
-//! - A reply follows all events up to its revision, and precedes all later ones.
-//! - A watch starts at the revision after the state that its read returns.
-//! - A client gets an event only if it could read the node at the moment of the change.
+//! - A read sees all writes that its connection sent before the read, and none that the connection
+//!   sent after the read.
+//! - A reply is sent after all events up to its revision, and before all later events.
+//! - A watch starts right after the revision of the state that its read returned.
+//! - A client gets an event only if it was allowed to read the node when the node changed.
 //! - A connection closes rather than skip an event or guess a write's outcome.
 //!
-//! | files | job | |---|---|
+//! | files | purpose |
+//! |---|---|
 //! | `acl`, `reads`, `writes` | translate between the protocol and the core |
 //! | `login`, `sasl` | turn credentials into identities |
-//! | `client`, `watches`, `quotas`, `ancestors`, `frontend` | the state that connections share |
-//! | `limits`, `refusals`, `log` | the limits, and what the operator reads about them |
-//! | `socket`, `handshake`, `lease`, `connection` | one connection |
-//! | `words`, `traffic` | four-letter words and metrics |
+//! | `client`, `watches`, `quotas`, `ancestors`, `frontend` | hold the shared state |
+//! | `limits`, `refusals`, `log` | define the limits, and log refusals for the operator |
+//! | `socket`, `handshake`, `lease`, `connection` | serve one connection |
+//! | `words`, `traffic` | serve four-letter words and metrics |
 
 mod acl;
 mod ancestors;

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 /// How long the server waits for a client's first message, and for the client to read the last
-/// answer. Working clients need far less.
+/// answer. Healthy clients need far less time.
 pub const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum bytes of a client's first message, which normally has 45. A longer one closes the
-/// connection.
+/// Maximum bytes of a client's first message, which normally has 45 bytes. A longer message closes
+/// the connection.
 pub const GREETING_BYTES_MAX: usize = 1024;
-/// A member that reaches no majority for this long counts as read-only. An election takes less
-/// time.
+/// A member that can't reach a majority for this long counts as read-only. A normal election takes
+/// less time.
 pub const READ_ONLY_AFTER: Duration = Duration::from_secs(2);
 
 /// The default of `zookeeper_request_bytes_max`. It equals the default of ZooKeeper's
@@ -25,28 +25,30 @@ pub const REQUEST_BYTES_EXTRA: usize = 1024;
 /// Maximum number of unanswered requests on a connection. At this limit the server stops reading
 /// from the socket.
 pub const QUEUE_REQUESTS_MAX: usize = 512;
-/// Maximum bytes of a connection's unanswered requests: one group in flight, and the next one.
+/// Maximum bytes of a connection's unanswered requests. This is enough for one group of writes in
+/// flight, plus the next group.
 pub const QUEUE_BYTES_MAX: usize = 2 * GROUP_BYTES_MAX;
 /// Maximum number of writes in a group. The state keeps only this many replies per session for
 /// retries.
 pub const GROUP_REQUESTS_MAX: usize = ringfence_core::limits::RETRY_REPLIES_MAX;
-/// A group with this many bytes takes no further write, so that log entries stay small.
+/// Once a group has this many bytes, no further write is added to it, so that log entries stay
+/// small.
 pub const GROUP_BYTES_MAX: usize = 512 << 10;
 /// With this many unsent bytes, the server answers no further request until the client reads.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
-/// Maximum bytes of a connection's unsent events, enough for about 100 000. Beyond it the server
-/// closes the connection.
+/// Maximum bytes of a connection's unsent events, enough for about 100 000 events. Beyond this
+/// limit the server closes the connection.
 pub const EVENT_BYTES_MAX: usize = 16 << 20;
 /// The bytes that every connection may buffer, regardless of the other connections.
 pub const BUFFER_BYTES_FREE: usize = 32 << 10;
-/// The bytes that all connections together may buffer beyond `BUFFER_BYTES_FREE` each. When they
-/// are used up, a connection whose buffers grow is closed.
+/// The size in bytes of a pool that all connections share for buffering beyond their own
+/// `BUFFER_BYTES_FREE`. When the pool is used up, a connection whose buffers grow is closed.
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
 
 /// Approximate memory of a watch, without its path.
 pub const WATCH_BYTES: usize = 256;
-/// Maximum memory of a connection's watches, enough for about 400 000. A request for more fails
-/// with the error code -1 (system error).
+/// Maximum memory of a connection's watches, enough for about 400 000 watches. A request for more
+/// watches fails with the error code -1 (system error).
 pub const WATCH_BYTES_EACH: usize = 128 << 20;
 /// Maximum memory of the watches of all connections.
 pub const WATCH_BYTES_SHARED: usize = 4 * WATCH_BYTES_EACH;
@@ -57,6 +59,6 @@ pub const MULTI_READ_BYTES_MAX: usize = 16 << 20;
 /// A read that visits this many nodes runs on a blocking thread, since it would delay other
 /// connections.
 pub const NODES_MANY: u64 = 2000;
-/// Maximum bytes of a user name in credentials, which every write carries. A longer name fails with
-/// the error code -115 (authentication failed).
+/// Maximum bytes of a user name in credentials. The name is limited because every write carries it.
+/// A longer name fails with the error code -115 (authentication failed).
 pub const USER_BYTES_MAX: usize = 256;

@@ -1,7 +1,7 @@
 //! Logs why a client was refused, since the protocol can only send an error code.
 //!
-//! Clients retry many times a second. So each cause has its own rate limit, and a frequent cause
-//! can't hide the others.
+//! Clients retry many times a second. So the log lines are rate-limited. Each cause has its own
+//! limit, so that a frequent cause can't hide the other causes.
 
 use std::{
     fmt::Display,
@@ -52,7 +52,7 @@ impl Log {
         self.warn(cause, client, format_args!("refused a ZooKeeper client's request: {limit}"));
     }
 
-    /// Returns a refusal's error code, and logs the refusal if it is about a limit.
+    /// Returns a refusal's error code, and logs the refusal if it was caused by a limit.
     pub fn refused(&self, client: SocketAddr, refused: &Refused) -> i32 {
         if let Refused::Over(limit) = refused {
             self.limit(client, limit);
@@ -76,8 +76,8 @@ impl Log {
         }
     }
 
-    /// If this cause may log another line now, returns how many of its lines were suppressed since
-    /// the last one.
+    /// Returns how many lines for this cause were suppressed since the last logged line, or `None`
+    /// if the rate limit allows no line now.
     fn spend(&self, cause: Cause) -> Option<u64> {
         let (mut budgets, now) = (self.0.lock(), Instant::now());
         let index = budgets.iter().position(|budget| budget.cause == cause).unwrap_or_else(|| {

@@ -18,11 +18,11 @@ use crate::{
 /// The settings for logins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Logins {
-    /// The `digest` id that passes every ACL: `user:BASE64(SHA1(user:password))`.
+    /// The `digest` id that bypasses all ACL checks: `user:BASE64(SHA1(user:password))`.
     pub super_digest: Option<String>,
-    /// The SASL users that pass every ACL.
+    /// The SASL users that bypass all ACL checks.
     pub sasl_superusers: Vec<String>,
-    /// The subject of the certificate that passes every ACL.
+    /// The subject of the certificate that bypasses all ACL checks.
     pub x509_superuser: Option<String>,
     /// The users that can log in with SASL.
     pub sasl_users: Option<SaslUsers>,
@@ -47,13 +47,13 @@ impl Logins {
 /// A client's verified certificate.
 #[derive(Clone, Debug)]
 pub struct Certificate {
-    /// The certificate's full subject, formatted as ZooKeeper does. It may be empty.
+    /// The certificate's full subject, formatted as ZooKeeper formats it. It may be empty.
     pub subject: String,
     /// The user name under which Ringfence's roles apply to the client. It may be empty.
     pub name: String,
 }
 
-/// A connection's identities, and its SASL login while that is under way.
+/// A connection's identities, and the state of its SASL login while one is in progress.
 pub struct Login {
     pub ids: Vec<Identity>,
     sasl: Exchange,
@@ -63,9 +63,9 @@ impl Login {
     pub fn new(address: IpAddr, certificate: Option<&Certificate>, settings: &Logins) -> Self {
         let mut ids = vec![Identity::Network(address.to_canonical(), None)];
         if let Some(Certificate { subject, name }) = certificate {
-            // Add the short form `CN=name`, so that an ACL entry can match the name alone. Skip it
-            // if the name contains `=` or a backslash, with which it could imitate the whole
-            // subject of another certificate.
+            // Add the short form `CN=name`, so that an ACL entry can match the name alone. Skip the
+            // short form if the name contains `=` or a backslash, because such a name could imitate
+            // the whole subject of another certificate.
             let short = (!name.is_empty() && !name.contains(['=', '\\'])).then(|| format!("CN={name}"));
             let both = Some(subject).filter(|subject| !subject.is_empty()).into_iter().chain(&short);
             ids.extend(both.map(|id| Identity::Named(format!("{X509}{id}"))));

@@ -13,8 +13,8 @@ use crate::{
     writes::CloseSession,
 };
 
-/// The percentage of a session's TTL that this member relies on. It assumes a slightly shorter
-/// lease, because the leader's clock may run faster.
+/// The percentage of a session's TTL that this member relies on. The member assumes a slightly
+/// shorter lease, because the leader's clock may run faster than its own.
 const LEASE_PER_CENT: u32 = 99;
 
 /// Why a client can't count on its session or claim any more.
@@ -73,7 +73,8 @@ impl ConnectionSession {
             match timeout(end.saturating_duration_since(sent), self.service.renew(vec![self.id])).await {
                 Ok(Ok(renewed)) if renewed.iter().all(Option::is_some) => break sent,
                 Ok(Ok(_)) => return Err(Loss::SessionGone),
-                // Retry while the lease lasts: the usual cause is a raft election, which ends soon.
+                // Retry while the lease lasts: a renewal usually fails because of a Raft election,
+                // which ends soon.
                 Ok(Err(_)) if Instant::now() + pause < end => sleep(pause).await,
                 _ => return Err(Loss::NotRenewed),
             }
@@ -104,7 +105,7 @@ pub struct Hold {
     session: ConnectionSession,
     owners_changed: Vec<Signal>,
     leaving: BoxFuture<'static, Leaving>,
-    /// Resolves at the maximum hold time.
+    /// Resolves when the maximum hold time has passed.
     limit: BoxFuture<'static, ()>,
     /// Resolves when the election's leader should yield to a candidate with a higher priority.
     successor: BoxFuture<'static, ()>,
@@ -115,7 +116,7 @@ pub struct Hold {
 pub enum HoldEvent {
     /// The session was renewed.
     Renewed,
-    /// A candidate with a higher priority is next; see [`Hold::yield_after`].
+    /// A candidate with a higher priority is next in the queue; see [`Hold::yield_after`].
     Outranked,
 }
 
@@ -159,14 +160,14 @@ impl Hold {
         Ok(Self { claims: views, session, owners_changed, leaving: service.leaving(), limit, successor })
     }
 
-    /// Ends the hold with [`Loss::HeldTooLong`] after this time from now. The session is then left
-    /// to expire, so the client has the rest of the lease to stop its work.
+    /// Makes the hold end with [`Loss::HeldTooLong`] once `limit` has passed. The session is then
+    /// left to expire, so the client has the rest of the lease to stop its work.
     pub fn max_hold(&mut self, limit: Duration) {
         self.limit = Box::pin(sleep(limit));
     }
 
-    /// Reports [`HoldEvent::Outranked`] once, when the first waiter has outranked this leader for
-    /// `after`.
+    /// Makes the hold report [`HoldEvent::Outranked`] once, when the first waiter has had a higher
+    /// priority than this leader for the duration `after`.
     pub fn yield_after(&mut self, after: Duration) {
         let Some(ClaimView { name, token, .. }) = self.claims.first().cloned() else { return };
         let service = self.session.service.clone();
@@ -182,7 +183,7 @@ impl Hold {
     /// Returns after the session's next renewal, or when the leader should yield. Cancel safe.
     ///
     /// # Errors
-    /// A claim is lost. Don't call this method again after an error.
+    /// Fails if a claim was lost. Don't call this method again after an error.
     pub async fn keep_alive(&mut self) -> Result<HoldEvent, Loss> {
         loop {
             let changed = select_all(self.owners_changed.iter_mut().map(|signal| Box::pin(signal.raised())));

@@ -12,8 +12,8 @@ pub struct LeaderStream {
     query: Queue,
     signal: Signal,
     leaving: BoxFuture<'static, Leaving>,
-    /// The token and modification revision of the leader that was last returned. The outer `None`
-    /// means no answer yet, and the inner one no leader.
+    /// The token and modification revision of the leader that was last returned. `None` means that
+    /// nothing was returned yet. `Some(None)` means that there was no leader.
     last: Option<Option<(u64, u64)>>,
 }
 
@@ -29,12 +29,12 @@ impl LeaderStream {
         Ok(Self { service: service.clone(), query, signal, leaving: service.leaving(), last: None })
     }
 
-    /// Returns the queue at once, and then each time its leader or the leader's value changes.
-    /// Cancel safe.
+    /// Returns the election's queue. The first call returns at once, and each later call waits
+    /// until the leader or the leader's value changes. Cancel safe.
     ///
     /// # Errors
-    /// This member is leaving, or the caller lost its permission. Don't call this method again
-    /// after an error.
+    /// Fails if this member is leaving, or if the caller lost its permission. Don't call this
+    /// method again after an error.
     pub async fn next(&mut self) -> Result<(QueueAnswer, Header), ServiceError> {
         loop {
             let (queue, header) = self.service.look(&self.query)?;

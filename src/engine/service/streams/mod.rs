@@ -1,4 +1,5 @@
-//! Long-lived calls. Each type follows keys, claims or leaders through one caller's service.
+//! Long-lived calls. Each type here streams changes of keys, claims or leaders, on behalf of one
+//! caller.
 
 mod hold;
 mod leaders;

@@ -23,8 +23,8 @@ use crate::{
 
 /// Maximum bytes of keys and values in a page, unless a single key has more.
 const PAGE_BYTES: usize = 1 << 20;
-/// How long a list may keep its snapshot after that revision was compacted. Without a limit, a slow
-/// client would keep every version that has since been replaced in memory.
+/// How long a list may keep its snapshot after the snapshot's revision was compacted. Without a
+/// limit, a slow client would pin in memory every version that has been replaced since.
 const COMPACTED_MAX: Duration = Duration::from_secs(600);
 
 /// The query that starts a list. It returns the first page, and the state to read the other pages
@@ -107,7 +107,7 @@ impl Pages {
     /// list.
     ///
     /// # Errors
-    /// As [`Service::read`]; a refusal for a range in another order.
+    /// As [`Service::read`]. A range that isn't sorted by key is refused.
     pub async fn open(service: &Service, range: Range, freshness: Freshness) -> Result<Self, ServiceError> {
         let is_long = range.is_long(&service.member().replica)?;
         let counted = service.read_in_turn(Beginning(range.clone()), freshness).await?;
@@ -116,10 +116,11 @@ impl Pages {
         Ok(Self { service, state, header, range, rest, first: Some(first), is_long, began, held })
     }
 
-    /// The next page. Don't ask for more after the last one.
+    /// Returns the next page. Don't call it again after the last page.
     ///
     /// # Errors
-    /// The range's refusal. History that the list needs may be gone after some time.
+    /// Fails if the range query is refused, for example because the history that the list needs has
+    /// been compacted.
     pub async fn next(&mut self) -> Result<Part, ServiceError> {
         self.check_age()?;
         let RangeAnswer { keys, more, .. } = match self.first.take() {

@@ -12,7 +12,7 @@ use crate::{
 /// One open watch of a stream.
 pub struct Open<T> {
     watching: Watching,
-    /// Changes that the watch has taken and not sent yet.
+    /// Changes that the watch has taken from the hub but hasn't sent yet.
     backlog: Backlog,
     delivery: Delivery,
     /// The protocol's own data for this watch.
@@ -34,7 +34,7 @@ impl<T> Open<T> {
         if self.backlog.next_revision().is_some() { None } else { self.watching.progress() }
     }
 
-    /// How the client accepts large revisions.
+    /// Whether the client accepts a large revision in parts, or only whole.
     pub fn delivery(&self) -> Delivery {
         self.delivery
     }
@@ -62,8 +62,8 @@ pub enum Update<E, T> {
     Over(End, Open<T>),
 }
 
-/// The open watches, by the numbers that the protocol gives them. `W` encodes their events, and `T`
-/// is the protocol's data for each watch.
+/// The open watches of a stream, keyed by the numbers that the protocol gives them. `W` encodes
+/// their events, and `T` is the protocol's data for each watch.
 pub struct Turns<W, T> {
     service: Service,
     mailbox: Mailbox,
@@ -73,7 +73,7 @@ pub struct Turns<W, T> {
 }
 
 impl<W: Wording, T> Turns<W, T> {
-    /// An empty set for this service's caller.
+    /// Creates an empty set of watches for this service's caller.
     pub fn new(service: Service) -> Self {
         let (mailbox, pause, open) = (Mailbox::default(), Pause::default(), BTreeMap::new());
         Self { service, mailbox, pause, open, wording: PhantomData }
@@ -142,8 +142,8 @@ impl<W: Wording, T> Turns<W, T> {
     /// Returns this member's newest revision if all watches have sent every event up to it, and
     /// otherwise `None`.
     pub fn all_sent(&self) -> Option<Revision> {
-        // Check the mailbox first. It lists every watch with unsent changes, so on a busy stream
-        // this avoids visiting each watch.
+        // Check the mailbox first. It lists every watch with unsent changes, so a busy stream can
+        // answer without visiting each watch.
         if self.mailbox.is_empty() { self.sent(self.open.values()) } else { None }
     }
 
@@ -170,14 +170,14 @@ impl<W: Wording, T> Turns<W, T> {
         self.pause.turn(&self.mailbox).await;
     }
 
-    /// Returns the update of the watch whose turn it is, if it has one. Not cancel safe: the watch
-    /// would lose its turn, though it wouldn't lose events.
+    /// Returns the next update of the watch whose turn it is, if that watch has an update. Not
+    /// cancel safe: the watch would lose its turn, though no events.
     pub async fn take(&mut self) -> Option<(u64, Update<W::Event, T>)> {
         let number = self.mailbox.take()?;
         let open = self.open.get_mut(&number)?;
         if open.backlog.next_revision().is_some() {
-            // This turn goes to the backlog. Queue the watch again, because it may have been woken
-            // for newer changes.
+            // Use this turn to send the backlog. Queue the watch again, because it may have been
+            // woken for newer changes.
             self.mailbox.ready(number);
         } else {
             match open.watching.step_in_turn().await {

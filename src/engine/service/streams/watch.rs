@@ -17,7 +17,7 @@ pub struct WatchStream {
 }
 
 impl WatchStream {
-    /// Begins a watch, which ends when the access rules forbid it.
+    /// Begins a watch. The watch ends if the access rules stop allowing it.
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
@@ -28,8 +28,8 @@ impl WatchStream {
         Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), watching })
     }
 
-    /// Waits for events, a part of a snapshot, or the end. Returns [`Step::Idle`] only if nothing
-    /// happened until `idle_at`. Not cancel safe.
+    /// Waits for events, a part of a snapshot, or the end of the watch. Returns [`Step::Idle`] only
+    /// if nothing happened until `idle_at`. Not cancel safe.
     pub async fn next(&mut self, idle_at: Option<Instant>) -> Step {
         loop {
             tokio::select! {

@@ -1,13 +1,15 @@
 //! Claims a name or a set of names, and waits for the grant. Locks and elections work alike.
 //!
-//! | file | job | |---|---|
+//! | file | job |
+//! |---|---|
 //! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
 //! | `order` | decides when claims must go to the back of their queues |
-//! | `successor` | tells a leader that a better candidate is next |
+//! | `successor` | tells an election's leader that a candidate with a higher priority is next |
 //!
-//! **No claim overtakes another.** A token is the claim's revision, so an overtaken waiter would
-//! later own the lock with a lower token. So lock sets and priorities never move a claim forward.
-//! Instead, a call moves its own claims to the back of the queue, where they get new tokens.
+//! **No claim overtakes another.** A claim's token is the revision at which it was made, so an
+//! overtaken waiter would later own the lock with a lower token than the previous owner's. Lock
+//! sets and priorities therefore never move a claim forward. Instead, a call moves its own claims
+//! to the back of the queue, where they get new tokens.
 
 mod order;
 mod successor;
@@ -51,7 +53,7 @@ impl Service {
         Box::pin(async move { only(self.enqueue(None, vec![claim], Until::Granted(patience)).await?) })
     }
 
-    /// Opens the session that a claim names and makes the claim, in one log entry.
+    /// Opens the claim's session and makes the claim, in one log entry.
     ///
     /// # Errors
     /// As [`Service::open_session`] and [`Service::claim`]. The session may be open after an error.
@@ -69,7 +71,8 @@ impl Service {
     /// Makes several claims in one log entry, all or none, and returns them in the same order. With
     /// `session`, the entry opens that session first.
     ///
-    /// The claims must share their session, suffix, value and a numbered attempt.
+    /// The claims must have the same session, suffix, value and attempt number, and that number
+    /// must not be a random one.
     ///
     /// # Errors
     /// As [`Service::claim_with_ttl`]. A set that breaks its limits is refused as invalid.
@@ -120,8 +123,9 @@ impl Service {
         wait(self, claims, Start::Proposed(proposed), until).await
     }
 
-    /// Finds the claim that was made together with its session, in the locally applied state. A
-    /// wait can withdraw the claim, so the session must be the caller's own.
+    /// Looks in the locally applied state for a claim that was made in the entry that opened its
+    /// session. The session must be the caller's own, because waiting for the claim can end in
+    /// withdrawing it.
     fn find_claim(&self, claim: &Claim) -> Option<ClaimView> {
         let (member, principal) = (self.member(), self.principal());
         authorization::check(member, principal, &Need::Lock(Span::Key(claim.name.clone()))).ok()?;

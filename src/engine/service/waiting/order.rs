@@ -1,18 +1,19 @@
 //! Decides when claims must go to the back of their queues, and builds the entry that moves them.
 //!
-//! **A set's tokens are consecutive.** Two sets then stand in the same order in every queue that
-//! they share, so they can't deadlock. A retry may find only some of its claims, and mix old places
-//! with new ones. The member then requeues the whole set.
+//! **A lock set's tokens are consecutive.** Any two sets therefore stand in the same order in every
+//! queue that they share, and can't deadlock. If only some of a set's claims are still queued when
+//! the client retries, the retry mixes old tokens with new ones. The member then requeues the whole
+//! set.
 //!
-//! **The first waiter moves to the back if a later one has a higher priority.** After at most one
-//! move per waiter, the best candidate is next in line.
+//! **The first waiter moves to the back if a later waiter has a higher priority.** After at most
+//! one move per waiter, the candidate with the highest priority is next in line.
 
 use ringfence_core::{ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Request, State, query::Queue};
 use ringfence_proto::claims::{self, priority_of};
 
 use crate::withdrawals::release_of;
 
-/// The number of later waiters whose priorities the first waiter compares with its own. The limit
+/// How many of the waiters behind it the first waiter checks for a higher priority. The limit
 /// bounds the work for each change of a long queue.
 const RIVALS_MAX: usize = 64;
 
@@ -26,14 +27,14 @@ pub(super) fn check_set(set: &[Claim]) -> Result<(), Refusal> {
     Err(Refusal::InvalidArgument("a set needs a numbered attempt: send 1, and add 1 for each retry".to_owned()))
 }
 
-/// Whether a claim may be requeued. A claim with a random attempt number may not: a random attempt
-/// replaces any other, so requeuing it could take over the claim of a newer call.
+/// Whether a claim may be requeued. A claim with a random attempt number may not be. Such an
+/// attempt replaces any other attempt, so the requeue could take over the claim of a newer call.
 fn can_requeue(claim: &Claim) -> bool {
     claim.attempt < ATTEMPT_DRAWN
 }
 
-/// Returns the claim's priority if there is exactly one claim, and it can be requeued to let higher
-/// priorities pass.
+/// Returns the priority of the only claim in `claims`. `None` if there are several claims, or if
+/// the claim has no priority or can't be requeued.
 pub(super) fn priority(claims: &[Claim]) -> Option<u16> {
     match claims {
         [claim] if can_requeue(claim) => priority_of(&claim.suffix),

@@ -1,6 +1,6 @@
 //! Tells an election's leader that a candidate with a higher priority is next. The leader decides
-//! whether to resign. It is never removed by force, because it would still act as the leader until
-//! its lease ended.
+//! whether to resign. The server never removes it by force, because the removed leader would still
+//! act as the leader until its lease ended.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use crate::{
 };
 
 impl Service {
-    /// Returns the first waiter once it has outranked the leader with this token for `after`. A
-    /// leader without a priority counts as 0.
+    /// Returns the first waiter, once that waiter has outranked the leader for the duration
+    /// `after`. `token` identifies the leader. A leader without a priority has priority 0.
     ///
     /// # Errors
-    /// [`Refusal::TokenStale`] if the token doesn't lead, or stops leading. Otherwise as
+    /// [`Refusal::TokenStale`] if `token` isn't the leader's token, or stops being it. Otherwise as
     /// [`Service::read`].
     pub fn await_successor(
         &self,

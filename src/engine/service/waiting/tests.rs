@@ -1,4 +1,4 @@
-//! Sets and priorities, on a fake consensus.
+//! Tests of lock sets and priorities, on a fake consensus.
 
 use std::time::Duration;
 
@@ -118,8 +118,8 @@ async fn a_set_owns_its_free_locks_and_is_granted_with_the_last() {
 #[tokio::test]
 async fn a_retry_that_finds_part_of_its_set_goes_to_the_back() {
     let queues = Queues::new();
-    // Session 1 has only its claim on `a` left. If it kept that place and joined `b` at the back,
-    // the two sets would deadlock.
+    // Only session 1's claim on `a` is still queued. If session 1 kept its position for `a` and
+    // joined the back of the queue for `b`, the two sets would deadlock.
     queues.put(set(&["a"], 1, 1));
     let other = queues.ask(set(&["b", "a"], 2, 1));
     queues.reach("a", &[1, 2]).await;

@@ -1,11 +1,12 @@
-//! Follows a claim, or a set of claims, until it is granted.
+//! Follows a claim, or a set of claims, until it is granted. A wait can end in four ways:
 //!
-//! | the wait ends because | the claims |
-//! |---|---|
-//! | they are granted | are owners |
-//! | one was refused, or released by force, or the session ended | are gone or withdrawn |
-//! | the time is over, the caller left, or the rules forbid it now | are withdrawn |
-//! | this member is leaving, or can't write | stay, so that the client keeps its place elsewhere |
+//! - The claims are granted.
+//! - A claim is refused or released by force, or the session ends. Any remaining claims are
+//!   withdrawn.
+//! - The wait times out, the caller disconnects, or the caller loses its permission. The claims are
+//!   withdrawn.
+//! - This member is leaving, or can't write. The claims stay queued, so the client can go on
+//!   waiting through another member without losing its position.
 
 use std::{
     fmt::Display,
@@ -33,8 +34,9 @@ use crate::{
 
 type Result<T> = std::result::Result<T, ServiceError>;
 
-/// How long a failed wait delays its error while its claim is withdrawn, so that the claim is
-/// usually gone when the caller sees the error. A slower withdrawal continues in the background.
+/// How long a failed wait delays its error in order to withdraw its claim first. The claim is
+/// therefore usually gone when the caller sees the error. A withdrawal that takes longer continues
+/// in the background.
 const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Maximum number of preceding claims whose tokens a trace records.
@@ -45,7 +47,7 @@ const IN_FRONT_MAX: usize = 16;
 pub enum Until {
     /// The call returns when the claim is in the queue, as an owner or a waiter.
     Queued,
-    /// The call returns when the claim is an owner, or fails after this time.
+    /// The call returns when the claim is an owner, or fails after this timeout.
     Granted(Option<Duration>),
 }
 
@@ -97,11 +99,11 @@ pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, un
 /// A wait that withdraws its claims when it is dropped.
 struct Wait<'a> {
     service: &'a Service,
-    /// The claims to withdraw; empty once there are none.
+    /// The claims to withdraw if the wait is dropped. Empty once there is nothing left to withdraw.
     claims: Vec<Claim>,
-    /// At least one of the claims has entered its queue. Only then may the wait withdraw them: a
-    /// withdrawal skips the permission checks, so a caller whose claims were all refused must not
-    /// trigger one.
+    /// At least one of the claims has entered its queue. Only then may the wait withdraw its
+    /// claims. A withdrawal skips the permission checks, so a caller whose claims were all refused
+    /// must not be able to cause a withdrawal.
     is_queued: bool,
     has_requeued: bool,
     /// The proposal, while its outcome isn't known.
@@ -182,14 +184,14 @@ impl Wait<'_> {
         let replies = match self.outcome(proposed).await {
             #[cfg(madsim)]
             Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
-            // The requeue's outcome is unknown, so it may still release the claims later, and this
-            // call must never report a grant. The client retries with a newer attempt, which makes
-            // that late release fail.
+            // The requeue's outcome is unknown, so the requeue may still release the claims later.
+            // This call must therefore never report a grant. The client retries with a newer
+            // attempt number, which makes such a late release fail.
             Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
             replies => replies?,
         };
         self.views(replies).map_err(|error| match error {
-            // A newer attempt or an operator has taken a claim.
+            // A newer attempt has taken over one of the claims, or an operator has released it.
             ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
             error => error,
         })
@@ -204,7 +206,7 @@ impl Wait<'_> {
         outcome
     }
 
-    /// Returns the claims in an entry's replies, or its first refusal.
+    /// Returns the claims from an entry's replies, or the first refusal among the replies.
     fn views(&self, replies: Replies) -> Result<Vec<ClaimView>> {
         let mut views = Vec::with_capacity(self.claims.len());
         for reply in replies {
@@ -215,8 +217,8 @@ impl Wait<'_> {
         if views.len() == self.claims.len() { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
     }
 
-    /// Whether to withdraw the claims after this error: the client won't retry, and some claims may
-    /// still be queued.
+    /// Whether to withdraw the claims after this error. True if the client won't retry and some
+    /// claims may still be queued.
     fn must_withdraw(&self, error: &ServiceError) -> bool {
         let is_final = match error {
             ServiceError::Forbidden { .. } | ServiceError::WaitTimeout => return true,
@@ -248,7 +250,7 @@ impl Drop for Wait<'_> {
     }
 }
 
-/// The place of a wait's claims in the locally applied state.
+/// The status of a wait's claims in the locally applied state.
 enum Place {
     Granted(Vec<ClaimView>),
     Waiting,

@@ -1,8 +1,9 @@
 //! Splits a watch's pending changes into messages that its client accepts.
 //!
 //! A revision that exceeds one message is sent in parts if the client asked for that. Other clients
-//! expect whole revisions, and might drop a second part as a duplicate. For them, previous versions
-//! are left out to make the revision fit. If it still doesn't fit, it can't be sent.
+//! expect whole revisions, and might drop a second part as a duplicate. For those clients, the
+//! keys' previous versions are left out to make the revision fit. A revision that still doesn't fit
+//! can't be sent.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -10,21 +11,24 @@ use ringfence_core::{Change, Event, Revision};
 
 use super::Watching;
 
-/// Whole revisions up to this many bytes share a message without an exact size check.
+/// Whole revisions share one message, without an exact size check, as long as their estimated total
+/// is at most this many bytes.
 const TOGETHER_BYTES: usize = 3 << 20;
-/// An upper bound for a version's bytes in an event, besides its key and value.
+/// An upper bound on the bytes that a key version takes in an event, not counting its key and
+/// value.
 const VERSION_BYTES: usize = 96;
 
 /// A protocol's encoding of events, and its message limits.
 pub trait Wording {
-    /// The target size in bytes for one part of a revision. A part with a single large event may be
-    /// twice as large, which is rare. Larger parts would take more memory for each client that
-    /// doesn't read.
+    /// The target size in bytes for one part of a revision. In rare cases, a part that holds a
+    /// single large event is up to twice this size. A higher target would cost more memory for each
+    /// client that has stopped reading.
     const PART_BYTES: usize;
     /// Maximum bytes of previous versions in the message for a whole revision.
     const PREV_BYTES_MAX: usize;
-    /// Maximum bytes of previous versions for a revision that is sent in parts. A deletion can have
-    /// gigabytes of them, and a client may buffer a revision until it is complete.
+    /// Maximum bytes of previous versions for a revision that is sent in parts. A range deletion
+    /// can have gigabytes of previous versions, and a client may buffer a revision until it is
+    /// complete.
     const PREV_BYTES_IN_PARTS_MAX: usize;
 
     /// The protocol's event type.
@@ -37,7 +41,7 @@ pub trait Wording {
     fn bytes(event: &Self::Event) -> usize;
 }
 
-/// How a client accepts large revisions.
+/// Whether a client accepts a large revision in parts, or only whole.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// The client accepts a large revision in parts.
@@ -60,7 +64,7 @@ pub struct Portion<E> {
 #[derive(Debug, PartialEq, Eq)]
 pub struct TooLarge(pub Revision);
 
-/// The changes that a watch has taken but not sent yet.
+/// The changes that a watch has taken from the hub but hasn't sent yet.
 #[derive(Debug, Default)]
 pub struct Backlog {
     changes: VecDeque<Arc<Change>>,
@@ -71,7 +75,7 @@ pub struct Backlog {
 }
 
 impl Backlog {
-    /// Adds the next changes. All earlier ones must have been sent.
+    /// Adds the next changes. All earlier changes must have been sent.
     pub fn add(&mut self, changes: Vec<Arc<Change>>) {
         debug_assert!(self.changes.is_empty(), "earlier changes are still unsent");
         self.changes = changes.into();
@@ -82,17 +86,18 @@ impl Backlog {
         self.changes.front().map(|change| change.revision)
     }
 
-    /// Planted mistake: treats a partly sent revision as complete, and returns the next one.
+    /// A bug planted to test the simulation: treats a partly sent revision as complete, and returns
+    /// the revision after it.
     #[cfg(madsim)]
     pub fn skipped_by_mistake(&self) -> Option<Revision> {
         let is_skipped = self.sent > 0 && ringfence_probes::plant!(PartCountsAsWhole);
         self.next_revision().filter(|_| is_skipped).map(|revision| revision + 1)
     }
 
-    /// Returns the next message. It has no events if the backlog is empty.
+    /// Returns the next message, which has no events if the backlog is empty.
     ///
     /// # Errors
-    /// The next revision can't be sent.
+    /// Fails if the next revision is too large to send.
     pub fn next<W: Wording>(&mut self, watching: &Watching, delivery: Delivery) -> Result<Portion<W::Event>, TooLarge> {
         let whole = if self.sent == 0 { self.fitting::<W>(watching, delivery) } else { 0 };
         let Some(change) = self.changes.front().filter(|_| whole == 0).cloned() else {

@@ -8,10 +8,10 @@ use ringfence_metrics::{WATCHES, WATCHES_BEHIND};
 
 use super::mailbox::Mailbox;
 
-/// Maximum bytes of buffered changes for one watch. Beyond it, the watch reads from history until
-/// it has caught up. A client that keeps reading is seldom this far behind, and a thousand stalled
-/// clients cost a gigabyte at most. The real cost is usually much lower, since watches share the
-/// changes with each other and with history.
+/// Maximum bytes of buffered changes for one watch. A watch that exceeds the limit reads from
+/// history until it has caught up. A client that keeps reading is seldom this far behind, and a
+/// thousand stalled clients cost a gigabyte at most. The real cost is usually much lower, since
+/// watches share the changes with each other and with history.
 pub const WATCH_BUFFER_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes of buffered changes for all watches of one stream. With many watches, each gets a
 /// smaller buffer.
@@ -70,7 +70,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Switches between live changes and reading history.
+    /// Sets whether the watch receives live changes or reads history.
     pub fn turn(&mut self, live: bool) {
         match (self.live, live) {
             (true, false) => WATCHES_BEHIND.add_one(),

@@ -18,8 +18,8 @@ use super::{
     signals::{Signal, Signals},
 };
 
-/// Maximum number of watches that read history or a snapshot at once. Each yields after a message,
-/// so that even thousands of lagging watches never delay the reply to a write.
+/// Maximum number of watches that read history or a snapshot at once. Each watch gives up its turn
+/// after one message, so that even thousands of lagging watches never delay the reply to a write.
 const CATCHING_UP_MAX: usize = 2;
 
 /// The starting point of a watch.
@@ -29,8 +29,8 @@ pub enum Begin {
     Next,
     /// Start at this revision, past or future.
     At(Revision),
-    /// Send the current state first, then continue with the next change. If history no longer
-    /// reaches back to the cursor, send the current state again.
+    /// Send the current state first, then continue with the next change. If the watch falls so far
+    /// behind that its next revision is compacted, send the current state again.
     Snapshot,
 }
 
@@ -51,8 +51,8 @@ struct Feeds {
     ids: u64,
     /// The newest revision whose changes were published to the live feeds.
     published: Revision,
-    /// The deletions of the newest compacted revision. `None` if that revision was compacted before
-    /// this member last installed a snapshot.
+    /// The delete events of the newest compacted revision. `None` if this member has installed a
+    /// snapshot since that revision was compacted.
     compacted: Option<Arc<Change>>,
     index: Index,
 }
@@ -95,18 +95,19 @@ impl Hub {
         self.catching_up.acquire().await.ok()
     }
 
-    /// Listens for the grant and the end of the claim with this key.
+    /// Returns a signal that is raised when the claim with this key is granted or removed.
     pub fn claim(&self, key: Bytes) -> Signal {
         self.claims.listen(key)
     }
 
-    /// Listens for changes of a queue's owners and of their values.
+    /// Returns a signal that is raised when a queue's owners, or the owners' values, change.
     pub fn queue(&self, name: Bytes) -> Signal {
         self.queues.listen(name)
     }
 
-    /// Listens for every grant and end of a queue's claims, and for each new claim that may have a
-    /// priority. Claims made by a put, as etcd's clients do, have no priority.
+    /// Returns a signal that is raised when any claim in a queue is granted or removed, and when a
+    /// claim that may have a priority joins the queue. etcd's clients make claims with a put, and
+    /// such claims have no priority.
     pub(crate) fn queue_order(&self, name: Bytes) -> Signal {
         self.queue_orders.listen(name)
     }
@@ -172,8 +173,8 @@ impl Hub {
         self.queue_orders.raise_all();
     }
 
-    /// Handles an installed snapshot. The changes that it contains were never published, so each
-    /// watch must read them from history.
+    /// Handles an installed snapshot. The changes that the snapshot contains were never published,
+    /// so each watch must read them from history.
     fn replaced(&self, revision: Revision) {
         {
             let mut feeds = self.feeds.lock();
@@ -206,8 +207,8 @@ impl Hub {
         self.claims.raise_all();
     }
 
-    /// Switches a feed from reading history to live changes, if it has caught up with everything
-    /// published. Returns whether it is live.
+    /// Switches a feed from reading history to receiving live changes, if the feed has read every
+    /// published revision. Returns whether the feed is live.
     pub(super) fn go_live(&self, feed: &Feed) -> bool {
         let feeds = self.feeds.lock();
         let mut position = feed.position();
@@ -261,7 +262,7 @@ impl Observer for HubObserver {
             hub.publish(outcome);
             #[cfg(not(madsim))]
             let _ = index;
-            // Planted mistake: publishes events that were never committed.
+            // A bug planted to test the simulation: publishes events that were never committed.
             #[cfg(madsim)]
             ringfence_probes::plant!(UncommittedEvent if index == 0 => hub.feeds.lock().published = published);
         }

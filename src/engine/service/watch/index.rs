@@ -10,8 +10,8 @@ use ringfence_core::Span;
 
 use super::feed::{Feed, contains};
 
-/// The feeds, indexed by span. A key takes one lookup for exact watches, and one for each watched
-/// prefix length. Only ranges are scanned.
+/// The feeds, indexed by span. Finding the feeds for a key takes one lookup among the single-key
+/// watches, plus one lookup for each watched prefix length. Only range watches are scanned.
 #[derive(Default)]
 pub struct Index {
     keys: HashMap<Bytes, Vec<Arc<Feed>>>,

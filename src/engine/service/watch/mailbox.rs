@@ -1,4 +1,4 @@
-//! The queue of a stream's watches that have work to do.
+//! A queue of the watches on one stream that have work to do.
 
 use std::{
     collections::{BTreeSet, VecDeque},

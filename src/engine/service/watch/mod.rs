@@ -1,14 +1,14 @@
-//! Watches: deliver applied changes to clients.
+//! Watches, which deliver applied changes to clients.
 //!
-//! The [`Hub`] observes the replica. Each watch has a *feed* with a cursor: the watch has received
-//! every revision below it. A *live* feed gets changes into its buffer as they are applied. Any
-//! other feed reads the state's history from its cursor until it has caught up. A watch reads
-//! history if it begins in the past, if its buffer is full, and after a snapshot replaced the
-//! state. It goes live under the hub's lock, and only if nothing beyond its cursor was published,
-//! so no event is lost or duplicated.
+//! The [`Hub`] observes the replica. Each watch has a *feed* with a cursor, and has received every
+//! revision below that cursor. A *live* feed gets changes in its buffer as they are applied. A feed
+//! that isn't live reads the state's history, starting at its cursor, until it has caught up. A
+//! feed reads history in three cases: the watch begins in the past, the buffer is full, or a
+//! snapshot has replaced the state. The feed goes live under the hub's lock, and only if it has
+//! read every published revision, so no event is lost or duplicated.
 //!
-//! Waiters for locks and observers of elections don't watch keys: they listen to [`Signals`], and
-//! read the state when woken.
+//! Lock waiters and election observers don't watch keys. They listen to [`Signals`], and read the
+//! state when woken.
 
 mod backlog;
 mod feed;

@@ -1,4 +1,5 @@
-//! A watch stream's pause after events, which batches rapid changes into one message.
+//! Pauses a watch stream after it has sent events, so that rapid changes are batched into one
+//! message.
 
 use std::time::Duration;
 
@@ -23,21 +24,22 @@ impl Default for Pause {
 }
 
 impl Pause {
-    /// Starts a pause after a watch has sent events. Its length depends on the member's number of
-    /// `watches`. Other watches of the stream that were ready at the same time don't extend it.
+    /// Starts a pause after a watch has sent events. The pause's length depends on `watches`, the
+    /// number of watches on this member. Other watches of the stream that were ready at the same
+    /// time don't extend the pause.
     pub fn begin(&mut self, watches: impl FnOnce() -> usize) {
         let now = Instant::now();
         if now < self.until {
             return;
         }
         let pause = Duration::from_millis(WATCH_PAUSE_MS_MAX.min(watches() as u64 / WATCHES_PER_PAUSE_MS));
-        // Count from the planned end of the last pause. Otherwise the timer's delay would add to
-        // each pause, and changes at about that rate would always be sent late.
+        // Count from the planned end of the last pause. Otherwise a late timer would lengthen each
+        // pause, and changes that arrive about once per pause would always be sent late.
         self.until = now + pause.saturating_sub(TICK.min(now - self.until));
     }
 
-    /// Waits until a watch is ready. Returns at once if one already is, and otherwise not before
-    /// the pause ends. Cancel safe.
+    /// Waits until a watch is ready. Returns at once if a watch is ready already. Otherwise it also
+    /// waits for the pause to end. Cancel safe.
     pub async fn turn(&self, mailbox: &Mailbox) {
         if mailbox.is_empty() {
             mailbox.wait().await;
@@ -57,7 +59,7 @@ mod tests {
     const MANY: usize = 1000;
     const LONGEST: Duration = Duration::from_millis(WATCH_PAUSE_MS_MAX);
 
-    /// Returns the time until a watch gets its turn, if its event arrives after `after`.
+    /// Returns how long a watch waits for its turn, if its event arrives `after` from now.
     async fn turn_of_event_after(pause: &Pause, after: Duration) -> Duration {
         let (mailbox, begun) = (Mailbox::default(), Instant::now());
         let later = mailbox.clone();

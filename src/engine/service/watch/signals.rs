@@ -1,6 +1,6 @@
-//! Wakes waiters by name: for a claim's grant or end, or a change of a queue's owners.
+//! Wakes waiters by name when a claim is granted or removed, or when a queue's owners change.
 //!
-//! A grant therefore wakes only its own waiter, however many others wait.
+//! A grant therefore wakes only its own waiter, however many other clients wait.
 
 use std::{
     collections::BTreeMap,
@@ -93,8 +93,8 @@ impl Signal {
 impl Drop for Signal {
     fn drop(&mut self) {
         let mut cells = self.signals.cells.lock();
-        // Remove the cell if this is its last listener; the other reference is the map's. The lock
-        // keeps new listeners out meanwhile.
+        // Remove the cell if this is its last listener. (The map holds the second reference.) The
+        // map's lock keeps new listeners out meanwhile.
         if Arc::strong_count(&self.cell) == 2 {
             cells.remove(&self.name);
         }

@@ -16,9 +16,9 @@ use super::{
     feed::{Feed, Filter, change_bytes},
 };
 
-/// The target size of a message in bytes. A message ends at the first revision or key boundary
-/// after it. Each stalled client holds a copy of one message, so thousands of them cost only a few
-/// hundred MiB. Larger messages are no faster.
+/// The target size of a message in bytes. Once a message reaches this size, it ends at the next
+/// revision or key boundary. Each stalled client holds a copy of one message, so thousands of
+/// stalled clients cost only a few hundred MiB. Larger messages are no faster.
 pub const MESSAGE_BYTES: usize = 64 << 10;
 /// Maximum number of keys in one part of a snapshot.
 const SNAPSHOT_KEYS: usize = 1000;
@@ -28,8 +28,8 @@ const SNAPSHOT_KEYS: usize = 1000;
 pub enum Step {
     /// The watch has nothing to send now. It is queued in the mailbox when it has work again.
     Idle,
-    /// None of the changes just read matches this watch. It is queued in the mailbox again, to read
-    /// on.
+    /// None of the changes just read matches this watch. The watch is queued in the mailbox again,
+    /// so that it reads further changes.
     Again,
     /// A part of a snapshot of the watched keys.
     Snapshot {
@@ -85,8 +85,8 @@ pub struct Watching {
     snapshot: bool,
     /// The position in the snapshot, until it is complete.
     snapping: Option<Snapping>,
-    /// The watch has been live or has read history before. So if its next revision is compacted, it
-    /// was too slow, and didn't merely start too far back.
+    /// The watch has already been live, or has already read history. If its next revision is
+    /// compacted, the watch then ends as too slow, not as having started too far back.
     followed: bool,
     /// Returns whether the access rules still allow the watch.
     is_allowed: Box<dyn FnMut() -> bool + Send + Sync>,
@@ -144,7 +144,7 @@ impl Watching {
     }
 
     /// Handles a revision that is too large to send. A watch that began with a snapshot gets a new
-    /// one; any other watch ends.
+    /// snapshot; any other watch ends.
     pub fn pass_over(&mut self, revision: Revision) -> Option<End> {
         if !self.snapshot {
             return Some(End::TooLarge { revision });
@@ -154,12 +154,13 @@ impl Watching {
         None
     }
 
-    /// Whether the next step reads the state, which may be expensive, instead of the buffer.
+    /// Whether the next step reads from the state instead of from the buffer. Reading the state may
+    /// be expensive.
     pub fn is_behind(&self) -> bool {
         self.snapping.is_some() || !self.feed.position().live
     }
 
-    /// Takes the next step. If another step may follow, it queues the watch in the mailbox again.
+    /// Takes the next step. If another step may follow, queues the watch in the mailbox again.
     pub fn step(&mut self) -> Step {
         let step = self.next();
         // Check the permission after the step, so that the rules are as new as the step's events.
@@ -311,8 +312,8 @@ fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
     let Some(after) = after else {
         return Some(span.clone());
     };
-    // No byte can be appended to a key of maximum length, so continue at the first key after its
-    // prefix.
+    // No byte can be appended to a key of maximum length, so continue at the first key that doesn't
+    // have this key as a prefix.
     let start = if after.len() < limits::key_bytes_max(&after) {
         [after.as_ref(), &[0]].concat().into()
     } else {

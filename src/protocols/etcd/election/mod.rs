@@ -1,7 +1,7 @@
 //! `v3electionpb.Election`.
 //!
-//! The leader is the oldest key under the election's prefix, as for clients that campaign with
-//! transactions.
+//! The leader is the oldest key under the election's prefix, just as it is for clients that
+//! campaign with transactions of their own.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -38,8 +38,8 @@ impl election_server::Election for Election {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
         let service = self.frontend.service(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
-        // A candidate that campaigns again already has a claim. If the value has changed, update it
-        // now, even if the candidate still waits.
+        // A candidate that campaigns again already has a claim. If the value has changed, update
+        // the claim's value now, even if the candidate still waits.
         let key = Bytes::from([&name[..], format!("/{lease:x}").as_bytes()].concat());
         if let Ok((found, _)) = service.look(&Range::new(Select::Span(Span::Key(key))))
             && let [KeyVersion { key, create_revision, session: Some(session), value: earlier, .. }] = &found.keys[..]
@@ -113,7 +113,7 @@ async fn proclaim(
     if_created(service, key, created, Op::Put(put)).await
 }
 
-/// Runs `op` if the key's create revision is `created`, and returns whether it did.
+/// Runs `op` if the key's create revision is `created`, and returns whether `op` ran.
 async fn if_created(service: &Service, key: &Bytes, created: Revision, op: Op) -> Result<bool, Status> {
     let is_same = Compare::new(key.clone(), Relation::Equal, Target::CreateRevision(created));
     let txn = Txn { compare: vec![is_same], then: vec![op], otherwise: Vec::new() };

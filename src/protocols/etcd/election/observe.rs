@@ -29,7 +29,8 @@ fn candidates(name: &[u8]) -> Span {
     Span::Prefix([name, b"/"].concat().into())
 }
 
-/// Reads the election's leader, the oldest key under its prefix, with the header of that state.
+/// Reads the election's leader, which is the oldest key under the election's prefix. Also returns
+/// the header of the state that was read.
 ///
 /// # Errors
 /// The status of the failed read.
@@ -73,7 +74,7 @@ impl Observer {
         }
     }
 
-    /// Reads the current leader, and starts a watch after that revision.
+    /// Reads the current leader, and starts watching for changes after the revision of that read.
     async fn read_leader(&mut self) -> Result<(), Status> {
         let (leader, at) = leader(&self.service, &self.name).await?;
         let span = leader.as_ref().map_or_else(|| candidates(&self.name), |leader| Span::Key(leader.key.clone()));
@@ -88,8 +89,8 @@ impl Observer {
         Ok(())
     }
 
-    /// Handles the watch's next events. Drops the watch if the leader's key is deleted or the
-    /// revision is compacted, so that the leader is read again.
+    /// Handles the watch's next events. If the leader's key is deleted or the watched revision is
+    /// compacted, drops the watch, so that the leader is read again.
     async fn follow(&mut self, mut watch: WatchStream) -> Result<(), Status> {
         let Step::Events(changes) = watch.next(None).await else { return Ok(()) };
         let nobody_led = !matches!(watch.watching.filter().span, Span::Key(_));

@@ -73,7 +73,7 @@ pub fn from_value(message: MessageDescriptor, value: serde_json::Value) -> Resul
 /// Writes a message as etcd does: with proto field names, and without default values.
 ///
 /// # Errors
-/// INTERNAL, for a bug.
+/// INTERNAL, which indicates a bug.
 pub fn to_json(message: &DynamicMessage) -> Result<Vec<u8>, Status> {
     let options = SerializeOptions::new().use_proto_field_name(true);
     let mut json = Vec::new();

@@ -1,8 +1,8 @@
 //! etcd's JSON gateway, over HTTP/1.1.
 //!
-//! Each request becomes the corresponding gRPC call, and takes the same path as one. Messages are
-//! translated by their descriptors, so no field is ever forgotten. The gateway also serves etcd's
-//! version, health and metrics endpoints.
+//! Each request becomes the corresponding gRPC call, and is handled like any other gRPC call.
+//! Messages are translated using their protobuf descriptors, so no field is ever forgotten. The
+//! gateway also serves etcd's version, health and metrics endpoints.
 
 pub(crate) mod codec;
 mod monitoring;
@@ -37,11 +37,12 @@ use self::{
 };
 use crate::{Frontend, large_message::offload_if_large, transport};
 
-/// Maximum bytes of a JSON request. Base64 makes it a third larger than the message.
+/// Maximum bytes of a JSON request. Base64 makes the JSON a third larger than the protobuf message.
 const REQUEST_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
 /// Maximum bytes of one request in a stream. Such requests are small.
 const STREAMED_REQUEST_BYTES_MAX: usize = 64 << 10;
-/// A header with this prefix becomes gRPC metadata, under the rest of its name.
+/// An HTTP header with this prefix becomes gRPC metadata. The metadata key is the header's name
+/// without the prefix.
 const METADATA: &str = "grpc-metadata-";
 
 /// Returns all HTTP routes of etcd's API.
@@ -116,8 +117,8 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
     Ok((head, Body::from_stream(body)).into_response())
 }
 
-/// Extracts gRPC metadata from the HTTP headers: `authorization`, and those with the `METADATA`
-/// prefix.
+/// Extracts gRPC metadata from the HTTP headers: `authorization`, and the headers with the
+/// `METADATA` prefix.
 fn metadata(headers: &HeaderMap) -> MetadataMap {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
@@ -130,7 +131,7 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
     MetadataMap::from_headers(metadata)
 }
 
-/// Streams responses as JSON, one per line. An error is the last line.
+/// Streams responses as JSON, one per line. If an error occurs, it is sent as the last line.
 fn lines(answers: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static) -> Response {
     let line = |answer: Result<DynamicMessage, Status>| {
         let line = match answer.and_then(|message| to_json(&message)) {

@@ -19,7 +19,7 @@ type Answers = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 /// Streams a range in key order. Reads each page only when the client can accept it.
 ///
 /// # Errors
-/// The range's refusal.
+/// Fails if the range query is refused.
 pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> Result<Response<Answers>, Status> {
     let mut pages = Pages::open(service, range, freshness).await.map_err(status)?;
     let held = pages.held.clone();
@@ -42,7 +42,7 @@ pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> 
     Ok(response)
 }
 
-/// Builds one page's message. Only the last one has the header, `more` and `count`.
+/// Builds one page's message. Only the last message has the header, `more` and `count`.
 fn response(part: Part, pages: &Pages) -> pb::RangeStreamResponse {
     let kvs = part.keys.into_iter().map(key_value).collect();
     let response = match part.end {

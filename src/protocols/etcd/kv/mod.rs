@@ -38,7 +38,8 @@ use crate::{
 /// Maximum bytes of one message of a streamed range, unless a single key is larger.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// A response with more keys is built on a blocking thread. This many take about a millisecond.
+/// A response with more keys than this is built on a blocking thread. Converting this many keys
+/// takes about a millisecond.
 const KEYS_MANY: usize = 10_000;
 
 /// etcd's `KV` service.
@@ -73,9 +74,9 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<R
 
 #[cfg(not(madsim))]
 impl Kv {
-    /// Serves `Range` like the trait's method, but encodes a large response without blocking other
-    /// tasks. The table of unary calls uses this method, because an inherent method shadows the
-    /// trait's.
+    /// Serves `Range` like the gRPC trait's method of the same name, but encodes a large response
+    /// without blocking other tasks. The table of unary calls uses this method, because an inherent
+    /// method shadows a trait method.
     pub async fn range(
         &self,
         request: Request<pb::RangeRequest>,

@@ -11,8 +11,8 @@ const SEQUENCE: &str = "ringfence-sequence";
 /// The lease's id in decimal. It defaults to the put's own lease.
 const LEASE: &str = "ringfence-lease";
 
-/// Reads the id that identifies a write's retries, if the client sent one. `lease` is the write's
-/// own lease, or 0.
+/// Reads the request id by which retries of a write are recognized, if the client sent one. `lease`
+/// is the write's own lease, or 0.
 ///
 /// # Errors
 /// INVALID_ARGUMENT for a malformed number, and for a sequence number without a lease.

@@ -8,9 +8,9 @@ use ringfence_service::authorization::{Guarded, Need};
 
 /// A [`ReadTxn`] whose sorted ranges always break ties in ascending key order.
 ///
-/// Up to feature level 2, a transaction in the state machine returns the ties of a descending range
-/// in reverse order. That can't be fixed there, because replies to existing log entries must not
-/// change.
+/// Up to feature level 2, when a transaction in the state machine sorts a range in descending
+/// order, keys that tie come out in descending key order. The state machine can't be changed to fix
+/// that, because replies to existing log entries must stay the same.
 pub struct Reads(pub ReadTxn);
 
 impl Query for Reads {

@@ -50,7 +50,7 @@ pub fn as_prefix(span: Span) -> Span {
 /// Converts a lease id; 0 means none.
 ///
 /// # Errors
-/// [`errors::LEASE_NOT_FOUND`] for a negative id, which no lease has here.
+/// [`errors::LEASE_NOT_FOUND`] for a negative id, since Ringfence has no leases with negative ids.
 pub fn lease(id: i64) -> Result<Option<SessionId>, Status> {
     match u64::try_from(id) {
         Ok(0) => Ok(None),
@@ -99,7 +99,8 @@ fn bounds(min: i64, max: i64) -> (Revision, Revision) {
 /// Converts a put. `compare` holds the comparisons of its transaction, if any.
 ///
 /// # Errors
-/// For an empty key, a negative lease, or a value or lease together with its `ignore_` flag.
+/// Fails if the key is empty, if the lease id is negative, or if a value or a lease is given
+/// although `ignore_value` or `ignore_lease` is set.
 pub fn put(request: pb::PutRequest, compare: &[pb::Compare]) -> Result<Put, Status> {
     if request.key.is_empty() {
         return Err(errors::EMPTY_KEY.into());
@@ -142,7 +143,7 @@ fn is_name(name: Bytes) -> bool {
     Command::ForceRelease { name, token: 1, reason: String::new() }.check(LEVEL_ETCD).is_ok()
 }
 
-/// Converts a deletion. It releases the locks whose keys it deletes.
+/// Converts a deletion. Deleting a claim's key releases that claim.
 ///
 /// # Errors
 /// [`errors::EMPTY_KEY`].
@@ -160,7 +161,7 @@ pub fn txn(request: pb::TxnRequest) -> Result<Txn, Status> {
 }
 
 /// Converts a transaction whose lists may have up to `ops_max` entries each. The limit for a nested
-/// transaction is `ops_max` minus the length of this one's longest list.
+/// transaction is `ops_max` minus the length of the outer transaction's longest list.
 fn txn_of(request: pb::TxnRequest, ops_max: usize) -> Result<Txn, Status> {
     let pb::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());
@@ -212,8 +213,8 @@ fn comparison(compare: pb::Compare) -> Result<Compare, Status> {
 }
 
 /// Converts a numeric comparison. Stored numbers are never negative, so with a negative operand the
-/// comparison is always true or always false. It then becomes a comparison with `u64::MAX`, which
-/// no stored number equals.
+/// comparison is always true or always false. Such a comparison is rewritten as a comparison with
+/// `u64::MAX`, which no stored number equals.
 fn number_of(relation: Relation, operand: i64, target: fn(u64) -> Target) -> (Relation, Target) {
     match u64::try_from(operand) {
         Ok(operand) => (relation, target(operand)),

@@ -17,7 +17,7 @@ pub fn range(answer: RangeAnswer, header: Option<ResponseHeader>) -> pb::RangeRe
     }
 }
 
-/// Splits a range response into messages. Only the last one has the header, `more` and `count`.
+/// Splits a range response into messages. Only the last message has the header, `more` and `count`.
 pub fn chunks(response: Response<pb::RangeResponse>, bytes_max: usize) -> Response<Vec<pb::RangeResponse>> {
     response.map(|whole| {
         let (mut chunks, mut bytes) = (Vec::new(), 0);

@@ -17,7 +17,7 @@ pub struct Hashed {
 /// member.
 ///
 /// # Errors
-/// If the revision is compacted or in the future.
+/// Fails if the revision is compacted or in the future.
 pub fn of_keys(state: &State, revision: Revision) -> Result<Hashed, Refusal> {
     let compacted = state.read(&Stats)?.compacted;
     let (mut hasher, mut from) = (crc32fast::Hasher::new(), BytesMut::new());

@@ -1,8 +1,8 @@
 //! `etcdserverpb.Maintenance`.
 //!
-//! Ringfence needs no such maintenance: the state needs no defragmentation, and no quota alarm
-//! keeps it read-only until an operator clears it. So maintenance jobs written for etcd succeed at
-//! once.
+//! Ringfence doesn't need etcd's routine maintenance. The state needs no defragmentation, and there
+//! is no quota alarm that blocks writes until an operator clears the alarm. So maintenance jobs
+//! written for etcd succeed at once.
 
 mod hash;
 mod snapshot;
@@ -87,8 +87,8 @@ impl maintenance_server::Maintenance for Maintenance {
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         let service = self.frontend.service(&request)?;
         let own = self.frontend.members.own_status();
-        // Keep both sizes above 0, because clients divide by them. Never report less on disk than
-        // in use, although the state may take more memory than disk space.
+        // Keep both sizes above 0, because clients divide by them. Never report an on-disk size
+        // below the in-use size, although the state may take more memory than disk space.
         let in_use = own.state_memory_bytes.max(1);
         let on_disk = own.disk_bytes.max(in_use);
         let leaderless = (own.leader == 0).then(|| Status::from(errors::NO_LEADER).message().to_owned());

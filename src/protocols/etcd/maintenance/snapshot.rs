@@ -34,8 +34,9 @@ const CHUNKS_WAITING_MAX: usize = 2;
 /// state in memory.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a snapshot waits for a linearizable read before it falls back to the local state, which
-/// etcd always uses. Well below the 5 s timeout that scripts usually give etcdctl.
+/// How long a snapshot waits for a linearizable read before it falls back to the local state. (etcd
+/// always uses the local state.) This is well below the 5 s timeout that scripts usually give
+/// etcdctl.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves snapshot requests.
@@ -52,7 +53,7 @@ impl Snapshots {
     /// Starts a snapshot of the newest state that this member can get.
     ///
     /// # Errors
-    /// If too many snapshots are running, or the state can't be read.
+    /// Fails if too many snapshots are running, or the state can't be read.
     pub async fn begin(
         &self,
         service: &Service,
@@ -109,7 +110,7 @@ struct Sending {
     sender: mpsc::Sender<SnapshotResponse>,
     sent: usize,
     /// The size of the database part of the snapshot. `remaining_bytes` ignores the short trailer
-    /// after it.
+    /// that follows the database.
     database: u64,
 }
 

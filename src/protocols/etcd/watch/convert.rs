@@ -11,7 +11,7 @@ use crate::{
     proto::mvccpb::{self, event::EventType},
 };
 
-/// Converts a watch's key range, or returns `None` if it is empty.
+/// Converts a watch's key range, or returns `None` if the range is empty.
 ///
 /// A range that covers one prefix becomes `Span::Prefix`, because a prefix watch costs nothing when
 /// other keys change.
@@ -27,11 +27,11 @@ pub fn span(key: Bytes, end: Bytes) -> Option<Span> {
 pub struct Wording;
 
 impl watch::Wording for Wording {
-    /// The size of a fragment: etcd's request limit.
+    /// The size of a fragment, which equals etcd's limit on the size of a request.
     const PART_BYTES: usize = 3 << 19;
-    /// The limit for the previous values in one revision. It is high, because Kubernetes API
-    /// servers end a watch whose event lacks the previous value. It only stops a deletion whose
-    /// events would take a large part of the member's memory.
+    /// Maximum bytes of previous values in one revision. The limit is high, because a Kubernetes
+    /// API server ends a watch if an event lacks the previous value. It applies only to a deletion
+    /// whose events would take a large part of the member's memory.
     const PREV_BYTES_MAX: usize = 256 << 20;
     const PREV_BYTES_IN_PARTS_MAX: usize = usize::MAX;
 

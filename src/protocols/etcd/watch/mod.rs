@@ -1,8 +1,8 @@
 //! `etcdserverpb.Watch`.
 //!
-//! Clients put all their watches on one stream. When it breaks, they resume on another member, from
-//! the last event or from the revision in the last header. So a header may name a revision only
-//! after all of the watch's events up to that revision were sent.
+//! Clients put all their watches on one stream. When the stream breaks, the client resumes its
+//! watches on another member, from the last event or from the revision in the last header. So a
+//! header may name a revision only after all of the watch's events up to that revision were sent.
 
 mod convert;
 mod watches;
@@ -42,8 +42,8 @@ impl watch_server::Watch for Watch {
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Responses>, Status> {
         let service = self.frontend.service(&request)?;
         let (ends, leaving) = (self.frontend.ends(&request), service.leaving());
-        // The Go client cancels the application's watches only for the text "no leader". After any
-        // other text it silently reopens them on another member.
+        // The Go client cancels the application's watches only if the error message is "no leader".
+        // After any other message it silently reopens the watches on another member.
         let lost = if needs_leader(&request) { NO_LEADER.into() } else { own(Code::Unavailable, "unhealthy cluster") };
         let ends = async move {
             tokio::select! {
@@ -52,7 +52,7 @@ impl watch_server::Watch for Watch {
                 Leaving::CutOff = leaving => lost,
             }
         };
-        // The stream is polled only when the client can accept a message, and builds the message
+        // The stream is polled only when the client can accept a message, and the message is built
         // only then. So a client that doesn't read costs only the connection's window and each
         // watch's buffer.
         let watches = Watches::new(service, request.into_inner().boxed());

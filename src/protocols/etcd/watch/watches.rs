@@ -1,4 +1,4 @@
-//! The watches of one client.
+//! Serves the watches that one client has opened on its stream.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ use crate::{
 /// program's watches on one stream.
 const WATCHES_MAX: usize = 100_000;
 
-/// The interval of progress notifications, for a watch that asked for them and got no events.
+/// The interval between progress notifications, for a watch that asked for them and has had no
+/// events.
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// The delay before a stream fails with a temporary error. The Go client reopens the stream at
@@ -85,8 +86,8 @@ pub struct Watches {
     next_id: i64,
     /// The client sent a progress request that hasn't been answered yet.
     all_asked: bool,
-    /// The ids of watches that get a progress notification, provided that they have caught up with
-    /// this member.
+    /// The ids of the watches that are due for a progress notification. Only watches that have
+    /// caught up with this member get the notification.
     due: Vec<u64>,
     /// The time of the next progress check.
     progress_at: Instant,
@@ -108,7 +109,7 @@ impl Watches {
         loop {
             if self.rules_changed {
                 // `UNAVAILABLE` makes clients log in again and resume their watches. A watch that
-                // is still forbidden is refused then.
+                // is still forbidden is refused when the client resumes it.
                 return Some(Err(errors::own(Code::Unavailable, "the access rules have changed: watch again")));
             }
             if let Some(response) = self.progress() {
@@ -155,8 +156,8 @@ impl Watches {
         }
     }
 
-    /// Returns the next progress notification that is due, if any. It names a revision up to which
-    /// all events were sent.
+    /// Returns the next progress notification that is due, if any. The notification names a
+    /// revision up to which all events were sent.
     fn progress(&mut self) -> Option<pb::WatchResponse> {
         if self.all_asked
             && let Some(revision) = self.open.all_sent()
@@ -219,7 +220,7 @@ impl Watches {
         }
         if begin == Begin::Next {
             // Catch up, so that the watch starts after every write that the client has seen
-            // acknowledged. Without a leader, it starts at this member's revision.
+            // acknowledged. Without a leader, the watch starts at this member's revision.
             let _ = self.service.fresh(Freshness::Linearizable).await;
         }
         let delivery = if create.fragment { Delivery::InParts } else { Delivery::Whole(usize::MAX) };
@@ -232,7 +233,8 @@ impl Watches {
         Ok(pb::WatchResponse { created: true, ..response })
     }
 
-    /// Returns the id that the client chose, or a free one for 0; `None` if it is taken.
+    /// Returns the watch id that the client chose, or a free id if the client sent 0. Returns
+    /// `None` if the chosen id is taken.
     fn id(&mut self, named: i64) -> Option<i64> {
         if named != 0 {
             return (!self.open.contains(named.cast_unsigned())).then_some(named);
@@ -261,8 +263,9 @@ impl Watches {
         Some(pb::WatchResponse { events, fragment: more, ..self.response(number.cast_signed(), revision) })
     }
 
-    /// Handles a watch that the service has ended. If the oldest revision that it needs is exactly
-    /// the compacted one, the watch resumes instead, because etcd still delivers that revision.
+    /// Handles a watch that the service has ended. If the next revision that the watch needs is
+    /// exactly the newest compacted revision, the watch resumes instead, because etcd still
+    /// delivers that revision.
     async fn over(&mut self, number: u64, end: End, open: Open<Progress>) -> Option<pb::WatchResponse> {
         let canceled = pb::WatchResponse { canceled: true, ..self.response_now(number.cast_signed()) };
         let (End::Compacted { compacted } | End::Slow { compacted }) = end else {
@@ -282,8 +285,8 @@ impl Watches {
         Some(pb::WatchResponse { compact_revision: signed(compacted), ..canceled })
     }
 
-    /// Builds a response at the current revision. Don't use it for a watch that continues, which
-    /// may not have received all events yet.
+    /// Builds a response at the current revision. Don't use it for a watch that stays open, because
+    /// that watch may not have received all events up to that revision.
     fn response_now(&self, watch_id: i64) -> pb::WatchResponse {
         self.response(watch_id, self.service.header(0).revision)
     }

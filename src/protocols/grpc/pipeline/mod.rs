@@ -1,11 +1,12 @@
-//! `ringfence.v1.Pipeline`: calls of the other services on one stream.
+//! `ringfence.v1.Pipeline`: multiplexes calls to the other services onto one stream.
 //!
-//! Links carry these calls. The gRPC call `Pipeline.Open` is deprecated, and stays for the clients
-//! that use it.
+//! Pipelined calls normally travel over links. The gRPC call `Pipeline.Open` is deprecated, and is
+//! kept for the clients that still use it.
 //!
-//! All calls of a stream run in its connection's task, as unary calls do. Each turn starts a
-//! bounded number of calls, and sends its answers in one message. If a client doesn't read, its
-//! calls stall, because they are polled only when the connection has room for an answer.
+//! All calls on a stream run in the connection's task, as unary calls do. Each poll of the stream
+//! (a *turn*) starts a bounded number of calls, and sends the answers that are ready in one
+//! message. If a client doesn't read, its calls stall, because they are polled only when the
+//! connection has room for an answer.
 
 mod open;
 mod own;
@@ -52,7 +53,7 @@ use crate::{
 const CALLS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 /// Maximum number of calls in one message.
 const CALLS_PER_MESSAGE_MAX: usize = 1024;
-/// A message is sent once it has this many bytes or answers, even if more are ready.
+/// A message is sent once it has this many bytes or answers, even if more answers are ready.
 const MESSAGE_BYTES: usize = 64 << 10;
 const MESSAGE_ANSWERS: usize = 256;
 
@@ -68,7 +69,7 @@ impl Pipeline {
         Self { services: Arc::new(Services::new(service.clone(), cluster)) }
     }
 
-    /// Serves a [link](ringfence_link) after its handshake, until it ends.
+    /// Serves a [link](ringfence_link) after its handshake, until the link ends.
     pub async fn serve(&self, wire: impl Wire + 'static) {
         let rules = Rules {
             bytes_max: PIPELINE_MESSAGE_BYTES_MAX,
@@ -128,8 +129,8 @@ impl Services {
 
     async fn answer(&self, call: Option<Call>) -> Answer {
         let Some(call) = call else {
-            // The call is unknown here, so it comes from a newer client. Tell the client to send it
-            // over plain gRPC, which reports whether the method exists.
+            // This version doesn't know the call, so the call comes from a newer client. Tell the
+            // client to send it over plain gRPC, which reports whether the method exists.
             return Answer::Alone(v1::PipelineAlone {});
         };
         match call {
@@ -150,9 +151,9 @@ impl Services {
     }
 }
 
-/// Converts a service's result to a pipeline answer. In place of a large response, it tells the
-/// client to repeat the call over plain gRPC, so that the response doesn't hold up the other calls
-/// on this stream.
+/// Converts a service's result to a pipeline answer. If the response is large, the answer instead
+/// tells the client to repeat the call over plain gRPC, so that the response doesn't hold up the
+/// other calls on this stream.
 fn said<T>(result: Result<Response<T>, Status>, answer: fn(T) -> Answer) -> Answer {
     match result {
         Ok(response) if response.extensions().get::<AnswerPermit>().is_some() => Answer::Alone(v1::PipelineAlone {}),
@@ -250,9 +251,9 @@ impl Calls {
             Some(span) => self.services.in_trace(span.trace()),
             None => self.services.clone(),
         };
-        // Over the limit, refuse the call rather than stop reading: a cancellation may be queued
-        // behind it. Cancelled calls don't count towards the limit, although they are dropped only
-        // at their next poll.
+        // If the stream has too many open calls, refuse this call but keep reading, because a
+        // cancellation may be queued behind it. Cancelled calls don't count towards the limit,
+        // although they are dropped only at their next poll.
         let refused = match self.unanswered.len() {
             _ if self.closing => Some(stopping()),
             CALLS_MAX.. => Some(overloaded("calls of this stream", RETRY_AFTER_MS)),
@@ -281,8 +282,8 @@ impl Calls {
         Ok(())
     }
 
-    /// Starts the calls that have arrived, and polls the open ones. Returns true if the message is
-    /// full.
+    /// Starts the calls that have arrived, and polls the open ones. Returns true if the response
+    /// message is full.
     fn turn(&mut self, context: &mut Context<'_>, response: &mut PipelineResponse) -> Result<bool, Status> {
         // Read the clock at most twice per turn, however many calls there are.
         let (mut begun, now) = (0, Instant::now());

@@ -38,12 +38,12 @@ impl OpenCalls {
         self.0.len()
     }
 
-    /// Adds a call. Returns false if its id was in use.
+    /// Adds a call. Returns false if its id is already in use.
     pub fn begin(&mut self, id: u64, call: OpenCall) -> bool {
         self.0.insert(id, call).is_none()
     }
 
-    /// Cancels a call. This wakes it, so that its next poll drops it.
+    /// Cancels a call. The call's future is woken, and is dropped at its next poll.
     pub fn cancel(&mut self, id: u64) {
         if let Some(call) = self.0.remove(&id) {
             call.abort.abort();
@@ -85,7 +85,7 @@ pub fn method(call: Option<&Call>) -> &'static str {
         Some(Call::Validate(_)) => "Lock/Validate",
         Some(Call::Campaign(_)) => "Election/Campaign",
         Some(Call::Members(_)) => "Cluster/Members",
-        // Calls from newer clients.
+        // Calls from newer clients, which this version doesn't know.
         Some(Call::Cancel(_)) | None => "other",
     }
 }

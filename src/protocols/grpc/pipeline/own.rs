@@ -1,7 +1,7 @@
 //! Copies a call's bytes out of the message that it arrived in.
 //!
-//! Decoded byte fields are slices of the whole message. A queued write is charged only for its own
-//! few bytes, but its slices would keep the whole message in memory.
+//! Decoded byte fields are slices of the whole message. The write queue's size limit counts only a
+//! write's own few bytes, but the write's slices would keep the whole message in memory.
 
 use bytes::Bytes;
 use ringfence_proto::v1::{

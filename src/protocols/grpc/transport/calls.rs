@@ -27,7 +27,7 @@ pub const LASTING: [&str; 9] = [
 ];
 
 /// Returns a port's handler for all gRPC services. The health service reports this member's
-/// readiness until `closing`. Call it within the runtime.
+/// readiness until `closing` fires. Call this function inside the Tokio runtime.
 pub fn calls(
     service: &Service,
     cluster: Cluster,

@@ -13,14 +13,14 @@ const TIMEOUT: &str = "grpc-timeout";
 /// Maximum number of digits in a timeout.
 const DIGITS_MAX: usize = 8;
 
-/// Awaits `answer` for at most `time`. On a timeout, returns what `refuse` makes of
-/// DEADLINE_EXCEEDED.
+/// Awaits `answer` for at most `time`. On a timeout, passes DEADLINE_EXCEEDED to `refuse`, and
+/// returns the result.
 pub async fn within<T>(time: Option<Duration>, answer: impl Future<Output = T>, refuse: impl FnOnce(Status) -> T) -> T {
     let Some(time) = time else { return answer.await };
     timeout(time, answer).await.unwrap_or_else(|_| refuse(deadline_exceeded()))
 }
 
-/// Parses a request's timeout. A malformed one means no limit.
+/// Parses a request's timeout. A malformed timeout means no limit.
 pub fn time(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(TIMEOUT)?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -47,8 +47,8 @@ struct Outgoing {
 }
 
 impl Outgoing {
-    /// Returns the number of pieces sent so far. If that is still `seen`, the client has stalled:
-    /// drops the response and returns `None`.
+    /// Returns the number of pieces sent so far. If that number still equals `seen`, the client has
+    /// stalled, so this drops the response and returns `None`.
     fn check_progress(&mut self, seen: u64) -> Option<u64> {
         if self.taken > seen {
             return Some(self.taken);
@@ -63,7 +63,8 @@ impl Outgoing {
 /// The body of a large answer.
 struct Delivery {
     outgoing: Arc<Mutex<Outgoing>>,
-    /// The task that checks whether the client is still reading. Dropping the set aborts it.
+    /// The task that checks whether the client is still reading. Dropping the `JoinSet` aborts the
+    /// task.
     _watcher: JoinSet<()>,
 }
 
@@ -120,7 +121,7 @@ mod tests {
 
     const BYTES: usize = 3 * PIECE_BYTES + 1;
 
-    /// A whole body, in one frame.
+    /// A body that is sent whole, in one frame.
     struct Whole(Option<Bytes>);
 
     impl HttpBody for Whole {

@@ -11,8 +11,8 @@ use ringfence_service::underway::Underway;
 /// Returns the answer, or starts the response early once the write is under way.
 pub async fn begin(underway: Underway, mut outcome: BoxFuture<'static, Outcome>) -> Answer {
     let ended = poll_fn(|context| match outcome.as_mut().poll(context) {
-        // No waker is needed for the marker: only the handler sets it, and the handler was just
-        // polled.
+        // No waker is needed for the `underway` flag: only the handler sets it, and the handler was
+        // just polled.
         Poll::Pending if underway.has_begun() => Poll::Ready(None),
         ended => ended.map(Some),
     });

@@ -1,8 +1,9 @@
-//! gRPC's health service: SERVING as long as this member is [ready](Readiness), so that it can
-//! serve writes and linearizable reads.
+//! gRPC's health service. It reports SERVING as long as this member is [ready](Readiness), which
+//! means that the member can serve writes and linearizable reads.
 //!
-//! A member serves either all services or none, so they share one status. For an unknown name,
-//! `Check` returns NOT_FOUND and `Watch` keeps its stream open, as the protocol requires.
+//! A member serves either all gRPC services or none, so all services share one status. For an
+//! unknown service name, `Check` returns NOT_FOUND and `Watch` keeps its stream open, as the
+//! protocol requires.
 
 use std::pin::Pin;
 
@@ -20,7 +21,8 @@ use tonic_health::pb::{
 };
 use tonic_reflection::pb as reflection;
 
-/// The names that health checks accept: the empty name for the whole server, and each service's.
+/// The names that health checks accept: the empty name for the whole server, and the name of each
+/// service.
 const NAMES: [&str; 12] = [
     "",
     v1::access_server::SERVICE_NAME,
@@ -43,7 +45,8 @@ pub struct Reports {
     status: watch::Receiver<ServingStatus>,
 }
 
-/// Creates the health service, and updates its status until `stopping`. Call it within the runtime.
+/// Creates the health service, and keeps its status up to date until the server stops. Call this
+/// function inside the Tokio runtime.
 pub fn service(readiness: Readiness, stopping: Stopping) -> HealthServer<Reports> {
     let (sender, status) = watch::channel(status(&readiness));
     tokio::spawn(report(sender, readiness, stopping));

@@ -19,7 +19,8 @@ use crate::{
     watch::Watch,
 };
 
-/// Serves a client's link, from its handshake until it ends. `closing` aborts only the handshake.
+/// Serves a client's link, from its handshake until the link ends. `closing` aborts a handshake
+/// that is in progress, but not an established link.
 pub async fn serve(service: Service, cluster: Cluster, mut connection: Connection, closing: Stopping) {
     let agreed = tokio::select! {
         biased;

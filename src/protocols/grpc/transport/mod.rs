@@ -1,7 +1,8 @@
-//! The layers between the port and a service: deadlines, early responses to writes, large answers,
-//! and gRPC's health and reflection services. Calls on links bypass them, and work the same in
-//! simulation. Simulated gRPC passes messages instead of bytes, and runs only the services
-//! themselves.
+//! The layers between the port and the gRPC services. They enforce deadlines, start responses to
+//! writes early, send large responses in pieces, and add gRPC's health and reflection services.
+//!
+//! Calls on links bypass these layers, and work the same in the simulation. Simulated gRPC passes
+//! messages instead of bytes, so it runs the services without these layers.
 
 #[cfg(not(madsim))]
 mod calls;

@@ -1,5 +1,5 @@
-//! Builds gRPC services per request, from the caller's [`Service`] that the server has attached to
-//! the request.
+//! Builds a gRPC service for each request, from the caller's [`Service`]. The server attaches that
+//! `Service` to the request.
 
 use std::task::{Context, Poll};
 
@@ -7,8 +7,8 @@ use http::Request;
 use ringfence_service::Service;
 use tonic::{body::Body, server::NamedService};
 
-/// Wraps a gRPC service, and builds a new instance of it for each request with an identified
-/// caller.
+/// Wraps a gRPC service, and builds a new instance of the service for each request that has an
+/// identified caller.
 #[derive(Clone)]
 pub struct PerCaller<S, M> {
     make: M,

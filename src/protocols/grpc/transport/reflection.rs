@@ -1,5 +1,5 @@
-//! gRPC's reflection service, in versions v1 and v1alpha: tools list and call the services without
-//! any .proto file.
+//! gRPC's reflection service, in versions v1 and v1alpha. It lets tools list and call the services
+//! without any .proto file.
 
 use std::sync::{Arc, OnceLock};
 
@@ -24,8 +24,8 @@ const SERVICES: [&str; 9] = [
     "grpc.health.v1.Health",
 ];
 
-/// Adds reflection, which is built on first use: decoded descriptors take a MiB, and few servers
-/// are ever asked for them.
+/// Adds the reflection service. It is built on first use, because the decoded descriptors take a
+/// MiB, and few servers ever get a reflection request.
 pub fn add(routes: Routes) -> Routes {
     let made = Arc::new(OnceLock::new());
     let late = service_fn(move |request| made.get_or_init(reflection).clone().call(request));
@@ -33,8 +33,8 @@ pub fn add(routes: Routes) -> Routes {
     [present::SERVICE_NAME, former::SERVICE_NAME].into_iter().fold(routes.into_axum_router(), add).into()
 }
 
-/// Builds both versions of the service. If the compiled-in descriptors can't be decoded, only
-/// reflection is disabled.
+/// Builds both versions of the service. If the compiled-in descriptors can't be decoded, reflection
+/// is disabled, and the other services keep working.
 fn reflection() -> Routes {
     let present = builder().build_v1();
     let former = builder().build_v1alpha();

@@ -7,7 +7,7 @@ use tonic::{Status, body::Body};
 use crate::errors::{is_too_large, request_too_large};
 
 /// Replaces the transport's error for an oversized request with `REQUEST_TOO_LARGE`. Handlers of
-/// request streams do the same themselves.
+/// request streams replace that error themselves.
 pub fn explain(status: Status) -> Status {
     if is_too_large(&status) { request_too_large(MESSAGE_BYTES_MAX) } else { status }
 }

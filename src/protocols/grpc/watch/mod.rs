@@ -1,8 +1,9 @@
 //! `ringfence.v1.Watch`.
 //!
 //! A stream builds its next message only when the connection has room for it. So a client that
-//! doesn't read costs only the connection's window and each watch's buffer, and its own requests
-//! wait too. The watches of a stream take turns.
+//! doesn't read costs only the connection's window and each watch's buffer. The server doesn't
+//! handle that client's requests until the client reads again. The watches of a stream take turns
+//! in sending.
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
@@ -82,7 +83,7 @@ impl Watch {
         responses.boxed()
     }
 
-    /// Serves a [link](ringfence_link) after its handshake, until it ends.
+    /// Serves a [link](ringfence_link) after its handshake, until the link ends.
     pub async fn serve(&self, wire: impl ringfence_link::Wire + 'static) {
         let rules = ringfence_link::Rules {
             bytes_max: MESSAGE_BYTES_MAX,
@@ -106,7 +107,7 @@ impl Watch {
     }
 }
 
-/// Pauses after each part of a revision, so that a simulated fault can strike there.
+/// Pauses after each part of a revision, so that a simulated fault can strike between two parts.
 #[cfg(madsim)]
 fn with_gaps(responses: Responses) -> impl futures::Stream<Item = Sent> {
     stream::unfold((responses, false), |(mut responses, follows_part)| async move {
@@ -119,13 +120,13 @@ fn with_gaps(responses: Responses) -> impl futures::Stream<Item = Sent> {
     })
 }
 
-/// How long a member that isn't participating in the cluster keeps a new stream open. It would
-/// otherwise close the stream at once for lack of a quorum, before the client's first watch gets
-/// the refusal that names the real cause.
+/// How long a member that isn't participating in the cluster keeps a new stream open. Without this
+/// delay, the member would close the stream at once for lack of a quorum. The client's first watch
+/// would then never get the refusal that names the real cause.
 const REFUSAL_TIME: Duration = Duration::from_secs(2);
 
-/// Yields a stream's responses until this member stops or loses its quorum, and then the final
-/// messages.
+/// Yields a stream's responses until this member stops or loses its quorum, and then yields the
+/// final messages.
 struct ResponseStream {
     session: Session,
     /// Resolves when this member stops or loses its quorum.
@@ -186,7 +187,7 @@ struct Session {
     open: Turns<GrpcWording, Progress>,
     /// The ids of watches whose progress request hasn't been answered yet.
     owed: Vec<u64>,
-    /// The delivery for watches that don't ask for fragments.
+    /// How large revisions are delivered to watches that don't ask for fragments.
     delivery: Delivery,
 }
 
@@ -274,8 +275,8 @@ impl Session {
             error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision),
         })?;
         let start_revision = opened.next_revision();
-        // Planted mistake: reports the current revision to a watch that hasn't received its history
-        // yet.
+        // A bug planted to test the simulation: reports the current revision to a watch that hasn't
+        // received its history yet.
         #[cfg(madsim)]
         ringfence_probes::plant!(ProgressAhead => self.owed.push(create.watch_id));
         Ok(start_revision)
@@ -332,7 +333,7 @@ impl Session {
     }
 
     /// Returns the next progress message that the client has asked for. Skips watches that aren't
-    /// caught up, because they send events or a snapshot instead.
+    /// caught up, because those watches are about to send events or a snapshot anyway.
     fn owed_progress(&mut self) -> Option<v1::WatchResponse> {
         while let Some(id) = self.owed.pop() {
             if let Some(answer) = self.progress(id) {
@@ -360,7 +361,8 @@ impl Session {
         v1::WatchResponse { header: header(&self.service, 0), watch_id, response: Some(answer) }
     }
 
-    /// Cancels every watch, and returns those messages followed by the stream's final status.
+    /// Cancels every watch, and returns the cancellation messages, followed by the stream's final
+    /// status.
     fn farewell(&mut self, why: &str) -> VecDeque<Sent> {
         let words = self.open.iter().map(|(id, open)| {
             let canceled = canceled(Reason::Unavailable, why, open.next_revision());

@@ -20,7 +20,7 @@ pub struct GrpcWording;
 impl Wording for GrpcWording {
     #[cfg(not(madsim))]
     const PART_BYTES: usize = 1 << 20;
-    /// Small enough that the simulation's revisions come in parts.
+    /// The part size is small enough that the simulation's revisions come in parts.
     #[cfg(madsim)]
     const PART_BYTES: usize = 300;
     const PREV_BYTES_MAX: usize = 3 << 20;

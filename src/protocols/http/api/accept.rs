@@ -2,7 +2,8 @@
 
 use axum::http::{HeaderMap, header::ACCEPT};
 
-/// Whether the client accepts this media type. A client that names none accepts all.
+/// Whether the client accepts this media type. A client that lists no media types accepts every
+/// type.
 pub fn accepts(headers: &HeaderMap, kind: &str) -> bool {
     let kind = kind.split(';').next().unwrap_or_default();
     let family = kind.split('/').next().unwrap_or_default();

@@ -76,7 +76,7 @@ struct Caller {
     may: Rights,
 }
 
-/// The caller's effective rights. While access control is off, it has all rights.
+/// The caller's effective rights. While access control is off, the caller has all rights.
 #[derive(Serialize, JsonSchema)]
 struct Rights {
     admin: bool,

@@ -29,7 +29,8 @@ use super::{
 };
 use crate::Problem;
 
-/// The timeout for receiving a request body. It allows for the largest body over a very slow link.
+/// The timeout for receiving a request body. It is long enough to receive the largest body over a
+/// very slow connection.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The default number of entries in a response.
@@ -90,7 +91,7 @@ impl Ask {
     /// Reads the whole body, up to the size limit of a value.
     ///
     /// # Errors
-    /// The body is too large, breaks off, or times out.
+    /// Fails if the body is too large, breaks off, or times out.
     pub async fn value(&mut self) -> Result<Bytes, Problem> {
         let most = limits::at(LEVEL_NEWEST).value_bytes_max;
         let body = std::mem::take(self.body.get_mut());
@@ -149,8 +150,8 @@ impl Ask {
         format!("{path}?{}", others.chain([after.as_str()]).collect::<Vec<_>>().join("&"))
     }
 
-    /// Describes the client by its user agent and address, as the default description of its
-    /// session.
+    /// Describes the client by its user agent and address. This is the default description of the
+    /// client's session.
     pub fn describe_client(&self) -> String {
         let agent = self.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or("HTTP");
         let place = self.peer.map(|peer| format!(" at {}", peer.ip())).unwrap_or_default();

@@ -1,12 +1,13 @@
-//! Watches as server-sent events: each has the JSON that `ringfence watch --json` prints.
+//! Serves watches as server-sent events. Each message carries the JSON that
+//! `ringfence watch --json` prints.
 //!
-//! A message's id is its revision. If a revision has several events, all but the last add their
-//! position (`17.1`). A client that reconnects with the last id resumes right after it, with
-//! nothing lost or duplicated.
+//! A message's id is its revision. If a revision has several events, the id of each event except
+//! the last also includes the event's position, as in `17.1`. A client that reconnects with the
+//! last id that it received resumes right after that message, with nothing lost or duplicated.
 //!
 //! `EventSource` reconnects after a stream ends, but never after a status other than 200. So a
 //! member without a leader answers with a 200 stream that ends at once. Each stream starts with an
-//! id, so that a client that reconnects before its first event misses nothing.
+//! id, so that a client misses nothing even if it reconnects before its first event.
 
 use std::{collections::VecDeque, convert::Infallible, fmt::Write, time::Duration};
 
@@ -111,7 +112,7 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
 }
 
 /// Formats an event id without a message. It omits the space after `id:`, because clients that
-/// parse lines take `id: ` for the start of a message.
+/// parse lines would mistake `id: ` for the start of a message.
 fn beginning_with(id: &str) -> Bytes {
     format!("id:{id}\n\n").into()
 }

@@ -1,13 +1,13 @@
-//! A lock, or the leadership of an election, that lasts as long as the request: for clients that
-//! have only `curl`.
+//! Holds a lock, or an election's leadership, for as long as an HTTP request stays open. This is
+//! for clients that have only `curl`.
 //!
-//! The request opens a session of its own, waits for its claim, and is answered with the fencing
-//! token on a line. Every third of the TTL, the server renews the session and repeats the line. So
-//! a client that stops reading loses its claim. When the claim is lost, the server aborts the
-//! response, which every client notices.
+//! The request opens its own session and waits for its claim. The server then sends a line with the
+//! fencing token. Every third of the TTL, the server renews the session and repeats the line. A
+//! client that stops reading eventually blocks these renewals, and loses its claim. When the claim
+//! is lost, the server aborts the response, which any HTTP client notices.
 //!
-//! For a set of locks, the line has one token for each lock. The line `yield` asks a leader to
-//! close the request.
+//! For a set of locks, the line has one token for each lock. The line `yield` asks an election's
+//! leader to step down by closing the request.
 
 use std::{io, time::Duration};
 

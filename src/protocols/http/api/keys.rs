@@ -31,7 +31,7 @@ use crate::{
 const TEXT: &str = "text/plain; charset=utf-8";
 const BYTES: &str = "application/octet-stream";
 const JSON: &str = "application/json";
-/// The suffix of the ETag of a key's JSON form.
+/// The suffix that is added to a key's ETag when the key is served as JSON.
 const TAG_OF_JSON: &str = "-json";
 
 const REVISION: Param = Param::new("revision", "As of this revision.", Kind::Number(1, i64::MAX as u64));
@@ -199,7 +199,7 @@ async fn get(ask: Ask) -> Answer {
     let Some(key) = answer.keys.first() else {
         return Err(Problem::new(StatusCode::NOT_FOUND, "NO_SUCH_KEY", "there is no such key"));
     };
-    // Never use a type that a browser would run or render. Text may also be served as bytes.
+    // Never use a media type that a browser would run or render. Text may also be served as bytes.
     let is_text = std::str::from_utf8(&key.value).is_ok();
     let fitting = if is_text { &[TEXT, BYTES][..] } else { &[BYTES] };
     let accepted = fitting.iter().copied().find(|kind| accepts(&ask.headers, kind));
@@ -223,8 +223,8 @@ async fn history(ask: Ask) -> Answer {
     ask.found(&Found::Versions(Versions { versions, more: answer.more, revision: header.revision }))
 }
 
-/// Returns the key prefix that the request selects. It restores the trailing slash that the route
-/// has stripped.
+/// Returns the key prefix that the request selects. The prefix includes the trailing slash, which
+/// route matching has stripped.
 fn prefix(ask: &Ask) -> Bytes {
     match ask.name.is_empty() {
         true => ask.params.text(&BEGINS).unwrap_or_default(),
@@ -338,8 +338,8 @@ fn conditions(ask: &Ask) -> Result<Vec<Compare>, Problem> {
     Ok(conditions)
 }
 
-/// Formats a key's ETag, which is the revision of its last change. The key's version wouldn't do,
-/// since it restarts at 1 after a deletion.
+/// Formats a key's ETag, which is the revision of its last change. The key's version number can't
+/// serve as the ETag, since it restarts at 1 after a deletion.
 fn tag(revision: u64, of: &str) -> String {
     format!("\"{revision}{of}\"")
 }

@@ -1,5 +1,5 @@
-//! Routes that inspect locks, and acquire and release them for sessions that clients renew
-//! themselves.
+//! Routes that inspect locks, and that acquire and release locks on behalf of a session. The client
+//! must renew that session itself.
 
 use axum::http::Method;
 use ringfence_core::{
@@ -125,7 +125,7 @@ struct Shown {
 async fn list(ask: Ask) -> Answer {
     let limit = ask.limit();
     let [prefix, after] = [&PREFIX, &AFTER].map(|param| ask.params.text(param).unwrap_or_default());
-    // Fetch one extra entry to detect another page.
+    // Fetch one extra entry to find out whether another page follows.
     let query = Queues { prefix, after, limit: limit + 1 };
     let (mut queues, header) = ask.service.read(&query, ask.freshness()).await?;
     let more = queues.len() > limit;

@@ -49,8 +49,8 @@ use crate::{Problem, overview::Overview, page};
 static DESCRIPTION: LazyLock<Value> = LazyLock::new(|| openapi::description(all()));
 
 impl Frontend {
-    /// Creates the HTTP API. Call it within the runtime. `temporary` means that this member's data
-    /// is lost when its process ends.
+    /// Creates the HTTP API. Call this function inside the Tokio runtime. `temporary` means that
+    /// this member's data is lost when its process ends.
     pub fn new(service: Service, members: Members, temporary: bool) -> Self {
         let overview = Overview::begin(&service, &members, temporary);
         Self { service, members, overview, description: &DESCRIPTION }
@@ -81,7 +81,7 @@ fn all() -> impl Iterator<Item = &'static Route> {
 /// Reads the route, name and parameters from a request's method and URI.
 ///
 /// # Errors
-/// If no route matches, or the name or a parameter is invalid.
+/// Fails if no route matches, or the name or a parameter is invalid.
 pub fn read(method: &Method, uri: &Uri) -> Result<(&'static Route, Bytes, Params), Problem> {
     let (route, name) = route::find(all(), method, uri.path())?;
     Ok((route, path::name(name)?, Params::read(uri.query().unwrap_or_default(), route.params)?))
@@ -106,7 +106,7 @@ async fn respond(State(frontend): State<Frontend>, request: Request) -> Response
     if !is_head {
         return response;
     }
-    // Drop the body of a HEAD response, since a stream would never end.
+    // Drop the body of a HEAD response, since a streaming body would never end.
     let length = response.body().size_hint().exact();
     let mut response = response.map(|_| Body::empty());
     response.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));

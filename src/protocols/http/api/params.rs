@@ -1,5 +1,5 @@
-//! Query parameters. Each route lists those that it accepts, and refuses all others, so that a typo
-//! isn't silently ignored.
+//! Query parameters. Each route lists the parameters that it accepts, and refuses all others, so
+//! that a typo isn't silently ignored.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub struct Param {
     pub name: &'static str,
     /// The description in the OpenAPI document.
     pub about: &'static str,
-    /// The values that it accepts.
+    /// The values that the parameter accepts.
     pub kind: Kind,
     /// The parameter is required.
     pub is_needed: bool,
@@ -116,7 +116,7 @@ impl Params {
     /// Parses a query string.
     ///
     /// # Errors
-    /// A problem that names the unknown, invalid or missing parameter, and says what to write.
+    /// A problem that names the unknown, invalid or missing parameter, and says how to correct it.
     pub fn read(query: &str, known: &[&'static Param]) -> Result<Self, Problem> {
         let mut read = Self::default();
         for part in query.split('&').filter(|part| !part.is_empty()) {
@@ -189,7 +189,7 @@ impl Params {
         if let Some(Given::Session(session)) = self.get(param) { Some(*session) } else { None }
     }
 
-    /// A lock's name and the token that must hold it, if they are given.
+    /// A lock's name and the fencing token that the lock's holder must have, if they are given.
     pub fn holds(&self, param: &Param) -> Option<(Bytes, u64)> {
         if let Some(Given::Holds(name, token)) = self.get(param) { Some((name.clone(), *token)) } else { None }
     }

@@ -1,8 +1,9 @@
-//! Names in paths: keys, locks and elections are bytes, and may have slashes.
+//! Names in URL paths. The names of keys, locks and elections are arbitrary bytes, and may contain
+//! slashes.
 //!
 //! `/v1/kv/config/colour` and `/v1/kv/config%2Fcolour` are the same key. Clients and proxies remove
-//! the segments `.` and `..` from paths, so these are refused unless the slashes around them are
-//! encoded.
+//! the segments `.` and `..` from paths, so a name with such a segment is refused unless the
+//! slashes around the segment are percent-encoded.
 
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
@@ -33,7 +34,8 @@ pub fn fit<'a>(template: &str, path: &'a str) -> Option<&'a str> {
     (!name.is_empty()).then_some(name)
 }
 
-/// The length of a template's fixed suffix. If two templates match, the longer suffix wins.
+/// The length of a template's fixed suffix. If two templates match, the template with the longer
+/// suffix wins.
 pub fn precision(template: &str) -> usize {
     around(template).map_or(usize::MAX, |(_, after)| after.len())
 }
@@ -46,7 +48,7 @@ fn around(template: &str) -> Option<(&str, &str)> {
 /// Decodes the name in a path.
 ///
 /// # Errors
-/// If the name has a `.` or `..` segment, or invalid percent-encoding.
+/// Fails if the name has a `.` or `..` segment, or invalid percent-encoding.
 pub fn name(raw: &str) -> Result<Bytes, Problem> {
     for part in raw.split('/') {
         let part = decode(part, Plus::IsPlus)?;
@@ -61,7 +63,7 @@ pub fn name(raw: &str) -> Result<Bytes, Problem> {
 /// Decodes percent-encoded text.
 ///
 /// # Errors
-/// A `%` that isn't followed by two hex digits.
+/// Fails if a `%` isn't followed by two hex digits.
 pub fn decode(text: &str, plus: Plus) -> Result<Vec<u8>, Problem> {
     let is_code = |code: &str| code.len() >= 2 && code.bytes().take(2).all(|digit| digit.is_ascii_hexdigit());
     if text.split('%').skip(1).any(|rest| !is_code(rest)) {

@@ -11,7 +11,8 @@ use crate::Problem;
 pub struct Route {
     /// The HTTP method. A GET route also answers HEAD.
     pub method: Method,
-    /// The path template, with the name in braces if it has one.
+    /// The path template. If the path contains a name, such as a key, a placeholder in braces
+    /// stands for it.
     pub path: &'static str,
     /// The summary in the OpenAPI document.
     pub about: &'static str,

@@ -108,7 +108,7 @@ fn named(ask: &Ask) -> Result<SessionId, Problem> {
 async fn list(ask: Ask) -> Answer {
     let limit = ask.limit();
     let after = ask.params.session(&AFTER).map_or(0, |session| session.0);
-    // Fetch one extra entry to detect another page.
+    // Fetch one extra entry to find out whether another page follows.
     let (mut views, header) = ask.service.read(&Page { after, limit: limit + 1 }, ask.freshness()).await?;
     let more = views.len() > limit;
     views.truncate(limit);

@@ -1,5 +1,5 @@
-//! Signals for sagas: `/v1/signals/SAGA/RUN/STEP`. The patterns crate applies the same rules in its
-//! `saga/signals.rs`.
+//! The route that sends signals to sagas: `/v1/signals/SAGA/RUN/STEP`. The patterns crate applies
+//! the same rules in its `saga/signals.rs`.
 
 use axum::http::{Method, StatusCode};
 use bytes::Bytes;
@@ -23,8 +23,8 @@ use crate::{
 
 /// Maximum size of a signal's data, which becomes the step's result.
 const DATA_BYTES_MAX: usize = 64 << 10;
-/// How often to try writing a signal while its run keeps changing. A busy run soon waits or ends,
-/// so this is rarely reached.
+/// Maximum number of attempts to write a signal while its saga run keeps changing. A busy run soon
+/// waits or ends, so the limit is rarely reached.
 const ATTEMPTS: usize = 100;
 
 pub const ROUTES: &[Route] = &[Route {
@@ -41,7 +41,7 @@ pub const ROUTES: &[Route] = &[Route {
 /// The response when a signal is stored.
 #[derive(Serialize, JsonSchema)]
 struct Signalled {
-    /// False if the run already had this signal. The earlier signal then stays.
+    /// False if the run already had this signal. The earlier signal is then kept.
     new: bool,
 }
 
@@ -75,8 +75,8 @@ async fn get(ask: &Ask, key: impl Into<Bytes>) -> Result<Option<KeyVersion>, Pro
 async fn open_run(ask: &Ask, saga: &str, id: &str, step: &str) -> Result<KeyVersion, Problem> {
     let conflict = |reason, state: &str| Problem::new(StatusCode::CONFLICT, reason, format!("the run {id:?} {state}"));
     let missing = |reason, detail: String| Problem::new(StatusCode::NOT_FOUND, reason, detail);
-    // A run moves from `new/` to its open record to `done/`. Read the keys in that order, so that a
-    // run that moves meanwhile isn't missed.
+    // A saga run is stored first under `new/`, then under its own key while it is open, and finally
+    // under `done/`. Read the keys in that order, so that a run that moves meanwhile isn't missed.
     let request = get(ask, format!("{saga}{MARK}new/{id}")).await?;
     let Some(stored) = get(ask, run_key(saga, id)).await? else {
         if get(ask, format!("{saga}{MARK}done/{id}")).await?.is_some() {
@@ -99,8 +99,8 @@ async fn open_run(ask: &Ask, saga: &str, id: &str, step: &str) -> Result<KeyVers
     }
 }
 
-/// Validates a signal's JSON body. That must happen here, because the worker that reads it later
-/// can't report an error to the sender.
+/// Validates a signal's JSON body. That must happen here, because the worker that reads the signal
+/// later can't report an error to the sender.
 fn data(body: &[u8]) -> Result<Bytes, Problem> {
     let text = ringfence_input::text(body).map_err(|why| Problem::invalid(format!("the body {why}")))?;
     let text = Some(text.trim()).filter(|text| !text.is_empty()).unwrap_or("null");

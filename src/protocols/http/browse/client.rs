@@ -16,8 +16,8 @@ pub struct Described<'a> {
 
 impl<'a> Described<'a> {
     /// Reads `HOST COMMAND[PID]: PROGRAM`, or `PROGRAM (process PID) on HOST`. In the second form
-    /// the process and the host are optional, and `at` may replace `on`.
-    /// An IP address needs neither word.
+    /// the process and the host are optional, and `at` may replace `on`. If the host is an IP
+    /// address, the `on` or `at` may be left out.
     pub fn parse(owner: &'a str) -> Self {
         Self::of_command(owner).unwrap_or_else(|| {
             let (rest, host) = split_host(owner).map_or((owner, None), |(rest, host)| (rest, Some(host)));

@@ -1,4 +1,4 @@
-//! The events of members, leaders and locks in one list.
+//! Merges the events about members, leaders and locks into one list.
 
 use std::cmp::Reverse;
 
@@ -26,7 +26,7 @@ struct RecentEvent {
     wall_ms: u64,
     /// The kind of event. For members: `leader`, `member_down`, `member_stopped`, `member_up`,
     /// `member_restarted`, `member_added` or `member_removed`. For locks: `forced`, `removed` (a
-    /// waiter, by force) or `expired`.
+    /// waiter was removed by force) or `expired`.
     kind: &'static str,
     /// The event in words.
     text: String,

@@ -50,7 +50,8 @@ pub struct KeyRow {
     mod_revision: u64,
     modified_wall_ms: u64,
     claim: bool,
-    /// The time until the key expires, as a Redis lock does; null if it has no TTL of its own.
+    /// The time until the key expires; null if the key has no TTL of its own. A Redis lock is an
+    /// example of a key with a TTL.
     remaining_ms: Option<u64>,
 }
 
@@ -72,7 +73,7 @@ pub struct Level {
 }
 
 impl Level {
-    /// Returns the page, and its last entry if more follow.
+    /// Returns the page, and also the page's last entry if more entries follow.
     pub fn list(&self, visible: &Visible) -> (Listing, Option<Vec<u8>>) {
         let mut listing = Listing { revision: visible.revision(), ..Listing::default() };
         let shown = |keys: Span| visible.keys(&keys).filter(|version| self.with_claims || !version.claim);
@@ -103,8 +104,8 @@ impl Level {
         Some(&key[..=self.prefix.len() + slash])
     }
 
-    /// Returns the span of keys after the entry `last`. If that is a folder, the span skips all its
-    /// keys.
+    /// Returns the span of keys after the entry `last`. If `last` is a folder, the span skips all
+    /// keys in that folder.
     fn rest(&self, last: Option<&[u8]>) -> Option<Span> {
         let start = match last.map(|last| (last, self.folder_of(last))) {
             Some((_, Some(folder))) => Span::end_of_prefix(folder)?,
@@ -118,7 +119,7 @@ impl Level {
     }
 }
 
-/// Finds keys by name, without claims.
+/// Finds keys by name, leaving out claims.
 pub fn find(visible: &Visible, needle: &Needle, limit: usize) -> Vec<KeyRow> {
     let all = visible.keys(&Span::From(Bytes::new()));
     let found = all.filter(|version| !version.claim && needle.is_in(version.key));

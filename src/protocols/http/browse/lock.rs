@@ -1,4 +1,4 @@
-//! One lock: its row in a list, and its details with queue and history.
+//! Builds the JSON for one lock: its row in a list, and its details with the queue and the history.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +115,7 @@ pub struct LockDetails {
 struct Holder {
     #[serde(flatten)]
     claim: ClaimRow,
-    /// The holder's lease; null if the caller may not see its session.
+    /// The holder's lease; null if the caller may not see the holder's session.
     lease: Option<Lease>,
 }
 
@@ -135,7 +135,7 @@ struct PastHold {
     claimed_wall_ms: u64,
     from_wall_ms: u64,
     to_wall_ms: u64,
-    /// How the hold ended: `released`, `forced`, `expired`, or `closed` with its session.
+    /// How the hold ended: `released`, `forced`, `expired`, or `closed` (its session was closed).
     ended: &'static str,
     /// The user who forced the release or closed the session.
     by: Option<String>,
@@ -149,7 +149,7 @@ struct PastWait {
 }
 
 impl LockDetails {
-    /// Reads a lock with up to `limit` holders, and as many waiters.
+    /// Reads a lock with up to `limit` holders and up to `limit` waiters.
     pub fn find(visible: &Visible, name: &Bytes, limit: usize) -> Result<Self, ServiceError> {
         let (queue, past, mut leases) = (visible.queue(name, limit)?, visible.history_of(name), BTreeMap::new());
         let holder = |claim: &ClaimView| Holder {

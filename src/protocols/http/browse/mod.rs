@@ -1,4 +1,4 @@
-//! The operators' searches and their JSON. Each reads a
+//! The operators' searches and their JSON. Each search reads a
 //! [`Visible`](ringfence_service::visible::Visible), so it finds only what the caller may see.
 //!
 //! A search visits all candidates without copying them, and builds rows for one page only.

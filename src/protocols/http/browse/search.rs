@@ -9,7 +9,7 @@ use serde::Serialize;
 /// Maximum number of hosts that a list offers as filters.
 const HOSTS_MAX: usize = 20;
 
-/// Text to find anywhere, in any case. Empty text matches everything.
+/// Search text, which matches as a case-insensitive substring. Empty text matches everything.
 #[derive(Clone, Debug, Default)]
 pub struct Needle(String);
 
@@ -29,8 +29,8 @@ impl Needle {
         !text.is_ascii() && lowercase(&String::from_utf8_lossy(text)).contains(&self.0)
     }
 
-    /// Whether the text is the start of a session's id in hex. It needs at least six digits, since
-    /// fewer would match by chance.
+    /// Whether the text is the start of a session's id in hex. The text must have at least six
+    /// digits, since fewer would match by chance.
     pub fn begins(&self, session: SessionId) -> bool {
         let digits = self.0.len();
         (6..=16).contains(&digits) && u64::from_str_radix(&self.0, 16) == Ok(session.0 >> (64 - 4 * digits))
@@ -58,7 +58,8 @@ impl Search {
         self.host.as_ref().is_some_and(|wanted| wanted.eq_ignore_ascii_case(host))
     }
 
-    /// Returns the requested page of the rows in this order. Sorts only as much as the page needs.
+    /// Returns the requested page of the rows, sorted by `order`. Sorts only as much as the page
+    /// needs.
     pub fn page<T>(&self, mut rows: Vec<T>, order: impl Fn(&T, &T) -> Ordering) -> impl Iterator<Item = T> {
         let end = self.offset.saturating_add(self.limit);
         if end < rows.len() {
@@ -70,7 +71,7 @@ impl Search {
     }
 }
 
-/// A host, and the number of rows that remain when the list is filtered by it.
+/// A host, and the number of rows that remain when the list is filtered by that host.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct HostCount {
     host: String,
@@ -84,7 +85,7 @@ pub fn busiest(counts: BTreeMap<&str, usize>) -> Vec<HostCount> {
     hosts.into_iter().take(HOSTS_MAX).map(|(host, count)| HostCount { host: host.to_owned(), count }).collect()
 }
 
-/// The start of a value, cut between two characters. `None` if it isn't text.
+/// The start of a value, cut at a character boundary. `None` if the value isn't text.
 pub fn preview(value: &[u8], bytes_max: usize) -> Option<String> {
     let start = &value[..value.len().min(bytes_max)];
     let text = match std::str::from_utf8(start) {

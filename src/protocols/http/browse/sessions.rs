@@ -51,7 +51,7 @@ pub struct SessionRow {
 struct SessionLock {
     #[serde(flatten)]
     name: Name,
-    /// True if the session holds the lock, false if it waits for it.
+    /// True if the session holds the lock, false if the session is waiting for the lock.
     holds: bool,
 }
 

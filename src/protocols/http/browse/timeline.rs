@@ -1,4 +1,4 @@
-//! The load, the members' states and the leaders on one time axis.
+//! Shows the load, the members' states and the leaders on one time axis.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub struct Timeline {
     leaders: Vec<LeaderChange>,
 }
 
-/// The whole cluster's load during one step.
+/// The whole cluster's load during one time step.
 #[derive(Debug, Serialize, JsonSchema)]
 struct Sample {
     /// The end of the step.
@@ -83,8 +83,8 @@ struct LeaderChange {
     /// The time without a leader: from the previous leader's last message until the new leader had
     /// a quorum.
     pause_ms: Option<u64>,
-    /// When this leadership ended, which is the start of the next change's pause. Null for the
-    /// newest leader.
+    /// When this leadership ended, which is when the leaderless pause before the next leader began.
+    /// Null for the newest leader.
     until_wall_ms: Option<u64>,
 }
 

@@ -6,7 +6,7 @@ use ringfence_service::{account::id_of, alarms, rescue};
 
 use super::trouble::{Kind, Severity, Trouble};
 
-/// For this long after a member's start, the others may not have noticed that it is back.
+/// For this long after a member starts, the other members may not have noticed that it is back.
 const JUST_STARTED_MS: u64 = 5000;
 
 /// Finds the problems between members. `leader` is the leader that the answering member knows.

@@ -19,25 +19,25 @@ use super::{
 };
 use crate::browse::lock::LockRow;
 
-/// A member lags if it is more than this many entries behind. A busy cluster commits as many in a
-/// second.
+/// A member lags if it is more than this many entries behind. A busy cluster commits that many
+/// entries in a second.
 const LAG_ENTRIES: u64 = 10_000;
-/// A disk with less free space is reported as nearly full. This much is still enough for a snapshot
-/// and for the log to grow.
+/// A disk with less free space than this is reported as nearly full. This much space is still
+/// enough to write a snapshot and to let the log grow.
 const DISK_FREE_BYTES: u64 = 1 << 30;
 /// A certificate should be renewed two weeks before it expires.
 const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A wait of this length is reported as a notice.
+/// A wait for a lock that lasts this long is reported with the severity "notice".
 const LONG_WAIT_MS: u64 = 5 * 60 * 1000;
 
-/// A problem with its cause, its start and its subject.
+/// A problem, with its cause, the time when it began, and what it affects.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Finding {
     pub kind: Kind,
     pub severity: Severity,
     pub title: String,
-    /// The cause and the next step.
+    /// The problem's cause, and what to do next.
     pub detail: String,
     pub since_wall_ms: u64,
     pub node: Option<u64>,
@@ -49,7 +49,7 @@ pub struct Finding {
 pub struct Onsets(BTreeMap<(Kind, Severity, Option<u64>), u64>);
 
 impl Onsets {
-    /// Notes the new troubles, and forgets those that are over.
+    /// Records the start of each new trouble, and forgets the troubles that are over.
     pub fn update(&mut self, troubles: &[Trouble]) {
         self.0 = troubles.iter().map(|it| ((it.kind, it.severity, it.node), self.of(it))).collect();
     }

@@ -1,8 +1,8 @@
-//! The operators' overview: present problems with advice, the members, counts, the longest waits,
+//! The operators' overview: current problems with advice, the members, counts, the longest waits,
 //! and the last hour's rates.
 //!
-//! One view serves all requests for two seconds, so that a hundred open pages cost as much as one.
-//! It needs no leader.
+//! The overview is cached for two seconds and shared by all requests, so that a hundred open pages
+//! cost no more than one. Building it needs no leader.
 
 mod cluster_troubles;
 mod findings;
@@ -60,7 +60,7 @@ const WAITS: usize = 100;
 pub struct View {
     /// The time of this view, by this member's clock.
     taken_wall_ms: u64,
-    /// When this member last had a leader. The data may be that old.
+    /// When this member last had a leader. The overview's data may be as old as this time.
     led_wall_ms: u64,
     /// The start of the present leader's term.
     leader_since_wall_ms: Option<u64>,
@@ -71,7 +71,7 @@ pub struct View {
     problems: Vec<Finding>,
     nodes: Vec<Node>,
     counts: Counts,
-    /// The ten longest waits that the caller may see, without elections.
+    /// The ten longest waits that the caller may see, not counting elections.
     queues: Vec<LockRow>,
     /// The problems in their short form, worst first.
     troubles: Vec<Trouble>,
@@ -99,7 +99,7 @@ struct Rates {
     entries: VecDeque<u64>,
 }
 
-/// The cached view and waits, with the times when they expire.
+/// The cached view and the cached list of waits, each with its expiry time.
 #[derive(Default)]
 struct Last {
     view: Option<(Instant, View)>,
@@ -120,7 +120,7 @@ pub struct Overview {
 }
 
 impl Overview {
-    /// Starts sampling. Call it within the runtime.
+    /// Starts sampling the rates. Call this function inside the Tokio runtime.
     pub fn begin(service: &Service, members: &Members, temporary: bool) -> Arc<Self> {
         let rates = Rates { step_ms: (TICK * SAMPLE_TICKS).as_millis() as u64, ..Rates::default() };
         let overview = Arc::new(Self {
@@ -243,7 +243,8 @@ fn push(samples: &mut VecDeque<u64>, sample: u64) {
     samples.push_back(sample);
 }
 
-/// Asks all members, and returns the cluster with their statuses.
+/// Asks all members for their statuses, and returns a summary of the cluster together with those
+/// statuses.
 pub async fn cluster(service: &Service, members: &Members) -> (Cluster, Vec<MemberStatus>) {
     let statuses = members.statuses().await;
     let header = service.header(0);

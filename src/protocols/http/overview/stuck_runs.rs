@@ -12,11 +12,11 @@ use super::{
 use crate::sagas::{MARK, Run, signal_key};
 
 /// Maximum number of keys to scan for sagas. The limit affects only sagas without a worker, since
-/// the others are found by their workers' locks.
+/// all other sagas are found through their workers' locks.
 const SEARCHED_MAX: usize = 200_000;
 const FINDINGS_MAX: usize = 10;
 
-/// Returns one finding for each saga with stuck runs that the caller may read.
+/// Returns one finding for each saga that has stuck runs, among the sagas that the caller may read.
 pub fn findings(visible: &Visible) -> Vec<Finding> {
     sagas(visible).iter().filter_map(|saga| finding(visible, saga)).take(FINDINGS_MAX).collect()
 }
@@ -33,7 +33,7 @@ fn sagas(visible: &Visible) -> BTreeSet<String> {
         let found = visible.keys(&rest).take(left).enumerate().find_map(|(seen, it)| Some((seen, saga_of(it.key)?)));
         let Some((seen, name)) = found else { return names };
         // Skip the rest of this saga's keys: `0` is the character after `/`, so `~saga0` sorts
-        // after them.
+        // after all of those keys.
         (rest, left) = (Span::From(format!("{name}~saga0").into()), left - seen - 1);
         names.insert(name.to_owned());
     }
@@ -68,9 +68,9 @@ fn finding(visible: &Visible, saga: &str) -> Option<Finding> {
     })
 }
 
-/// A quick check that a run isn't stuck and that a worker of its version is alive, which saves
-/// decoding most records. It relies on workers writing `version` and `stuck` before any of the
-/// run's data.
+/// A quick check that a run isn't stuck, and that a worker for the run's version is alive. It
+/// avoids decoding most records. The check relies on `version` and `stuck` coming before the run's
+/// data in the record.
 fn is_plainly_fine(record: &[u8], living: &BTreeSet<u32>) -> bool {
     let fields = || {
         let (version, rest) = str::from_utf8(record).ok()?.strip_prefix("{\"version\":")?.split_once(',')?;

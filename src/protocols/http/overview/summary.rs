@@ -19,19 +19,19 @@ use super::{
 };
 use crate::browse::{lock::LockRow, locks::waiting_since_wall_ms};
 
-/// Maximum number of queues in a summary, and of findings about them.
+/// Maximum number of queues in a summary. Also the maximum number of findings about queues.
 const QUEUES: usize = 10;
 /// How many of the longest waits are compared with their lock's history, to find stuck queues.
 const EXAMINED_MAX: usize = 100;
-/// A queue counts as stuck when its first waiter has waited both `STUCK_MS` and `STUCK_HOLDS` times
-/// the lock's usual hold time.
+/// A queue counts as stuck when its first waiter has waited for at least `STUCK_MS`, and also for
+/// at least `STUCK_HOLDS` times the lock's usual hold time.
 const STUCK_MS: u64 = 10 * 60 * 1000;
 const STUCK_HOLDS: u64 = 10;
 /// A summary is cached for this multiple of the time that it took to compute. That limits its cost
 /// to 2 % of one CPU.
 const REUSE_FACTOR: u32 = 50;
 const REUSE_MAX: Duration = Duration::from_secs(10);
-/// Maximum number of cached summaries. Callers with the same rights share one.
+/// Maximum number of cached summaries. Callers with the same rights share one summary.
 const CACHED_MAX: usize = 64;
 
 /// The numbers of locks, sessions and keys that the caller may see.
@@ -59,8 +59,8 @@ pub struct Summary {
 pub struct Summaries(Mutex<Vec<(Permissions, Instant, Summary)>>);
 
 impl Summaries {
-    /// Returns the caller's summary, or `None` if its credentials are invalid or this member is
-    /// overloaded.
+    /// Returns the caller's summary, or `None` if the caller's credentials are invalid or this
+    /// member is overloaded.
     pub async fn of(&self, caller: &Service) -> Option<Summary> {
         let mut cached = self.0.lock().await;
         cached.retain(|(_, until, _)| Instant::now() < *until);

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
-/// A problem in its short form. Scripts may compare `what`.
+/// A problem in its short form. Scripts may match on the text of `what`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct Trouble {
     pub severity: Severity,

@@ -1,7 +1,8 @@
 //! Serves the operators' page.
 //!
-//! The page is plain JavaScript with `lit-html` and the font Inter, and has no build step. Its
-//! types are in comments, which `scripts/page` checks. `files/main.js` describes the folders.
+//! The page is plain JavaScript with `lit-html` and the font Inter, and has no build step. Its type
+//! annotations are in comments, and `scripts/page` checks them. `files/main.js` describes the
+//! folders.
 
 mod files;
 
@@ -75,7 +76,7 @@ fn accepts_gzip(headers: &HeaderMap) -> bool {
     codings.split(',').any(|coding| coding.trim().eq_ignore_ascii_case("gzip"))
 }
 
-/// Compresses a file at its first request.
+/// Compresses a file when it is first requested.
 fn gzipped(index: usize) -> Option<&'static [u8]> {
     static CACHE: [OnceLock<Option<Vec<u8>>>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
     let compress = || {

@@ -13,8 +13,8 @@ pub fn integer(text: &[u8]) -> Result<i64, Error> {
     numbers::integer(text).ok_or(NOT_AN_INTEGER)
 }
 
-/// Returns an argument in upper case, to match it against option names. It is cut at 32 bytes,
-/// since no option is that long.
+/// Returns an argument in upper case, to match it against option names. The result is truncated to
+/// 32 bytes, since no option is that long.
 pub fn option(text: &[u8]) -> Vec<u8> {
     text[..text.len().min(32)].to_ascii_uppercase()
 }

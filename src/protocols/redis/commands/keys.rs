@@ -139,7 +139,7 @@ pub fn scan(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
 }
 
 /// Returns a key's position in the scan order: a hash of 48 bits, so that Lua and JavaScript can
-/// hold it exactly.
+/// represent it exactly.
 fn place_of(name: &[u8]) -> u64 {
     Sha1::digest(name).iter().take(6).fold(0, |place, byte| place << 8 | u64::from(*byte))
 }

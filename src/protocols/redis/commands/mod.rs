@@ -1,8 +1,8 @@
 //! The table of all commands.
 //!
 //! A data command is a function that takes an overlay and the arguments after the command's name.
-//! Their number has already been checked against the table. The function must validate all
-//! arguments before it writes, because a transaction continues after a command's error.
+//! The number of arguments has already been checked against the table. The function must validate
+//! all arguments before it writes, because a transaction continues after a command's error.
 
 pub mod arguments;
 mod hashes;

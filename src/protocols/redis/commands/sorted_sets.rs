@@ -12,7 +12,7 @@ use crate::{
     value::SortedSet,
 };
 
-/// How a command reads its range.
+/// How a command interprets its range arguments.
 #[derive(Clone, Copy, Default)]
 pub struct Order {
     pub by_score: bool,
@@ -157,7 +157,7 @@ pub fn range(overlay: &mut Overlay<'_>, arguments: &[Bytes], fixed: Option<Order
         ));
     }
     let selection = Selection::read(order, &arguments[1], &arguments[2])?;
-    // A negative offset skips all members, and a negative count takes all.
+    // A negative offset skips all members, and a negative count takes all remaining members.
     let [offset, count] = limit.unwrap_or([0, -1]).map(|number| usize::try_from(number).unwrap_or(usize::MAX));
     let found = overlay.read(&arguments[0], |set| selection.of(set, order.reversed))?;
     let found = found.into_iter().skip(offset).take(count);

@@ -167,8 +167,8 @@ pub fn add(overlay: &mut Overlay<'_>, key: &[u8], by: Option<i64>) -> Answer {
     overlay.update(key, Some(Value::String(sum.to_string().into()))).map(|()| Reply::Integer(sum))
 }
 
-/// `RINGFENCE.TOKEN`: returns a key's fencing token. A lock holder passes its own value, so that it
-/// can't get the token of a later holder.
+/// `RINGFENCE.TOKEN`: returns a key's fencing token. A lock holder also passes the value that it
+/// stored in the key, so that it never receives the token of a later holder.
 pub fn token(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     if arguments.len() > 2 {
         return Err(Error::arity("ringfence.token"));

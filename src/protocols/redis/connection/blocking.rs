@@ -47,7 +47,8 @@ impl Connection<'_> {
             self.socket.flush().await.map_err(|_| Failure::Close)?;
             tokio::select! {
                 biased;
-                // Stop if the client has disconnected, or the element popped for it would be lost.
+                // Stop if the client has disconnected. Otherwise an element could be popped for
+                // that client, and be lost.
                 _ = poll_fn(|context| self.socket.poll_closed(context)) => return Err(Failure::Close),
                 _ = &mut self.leaving => return Err(Failure::Close),
                 () = &mut expired => return Ok(Reply::NilArray),

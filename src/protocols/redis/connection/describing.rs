@@ -10,7 +10,7 @@ use crate::{
     shared::Shared,
 };
 
-/// The Redis version that this server reports. Clients decide by it which commands they use.
+/// The Redis version that this server reports. Clients use it to decide which commands to send.
 pub const REDIS_VERSION: &str = "7.2.0";
 
 /// The values that `CONFIG GET` reports: the settings of a Redis that behaves like this server.

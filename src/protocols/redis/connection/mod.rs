@@ -1,4 +1,5 @@
-//! The task of one connection. It runs one command at a time, also in a pipeline.
+//! The task of one connection. It runs one command at a time, even if the client pipelines its
+//! commands.
 
 mod blocking;
 mod describing;
@@ -44,7 +45,8 @@ use crate::{
 type Result<T = Reply, E = Failure> = std::result::Result<T, E>;
 
 /// Serves a client until either side closes the connection or the member stops. The client has the
-/// permissions of `service` until it logs in. `tls` says whether it connected to the TLS port.
+/// permissions of `service` until it logs in. `tls` says whether the client connected to the TLS
+/// port.
 pub fn serve(
     shared: Arc<Shared>,
     service: Service,
@@ -78,8 +80,9 @@ struct Connection<'a> {
     name: Option<Bytes>,
     resp3: bool,
     database: u8,
-    /// The revision of this connection's last write. The next command waits for it, because a
-    /// follower applies a write a moment after replying.
+    /// The revision of this connection's last write. The next command waits until this member has
+    /// applied that revision, because a follower may reply to a write shortly before it applies the
+    /// write.
     written: Revision,
     transaction: Transaction,
     subscriptions: Subscriptions,
@@ -151,8 +154,8 @@ impl<'a> Connection<'a> {
 
     async fn answer(&mut self, mut words: Vec<Bytes>) -> Result<Reply, Closed> {
         let (begun, name) = (Instant::now(), words.remove(0));
-        // Close on HTTP requests, as Redis does: a web page could make a browser send one here,
-        // with commands in its body.
+        // Close the connection on an HTTP request, as Redis does. A web page could make a browser
+        // send a request to this port, with Redis commands in the body.
         if name.eq_ignore_ascii_case(b"POST") || name.eq_ignore_ascii_case(b"Host:") {
             return Err(Closed);
         }
@@ -249,7 +252,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Runs a step, or queues it after a `MULTI`.
+    /// Runs a step, or queues it if a `MULTI` is open.
     async fn step(&mut self, step: Step) -> Result {
         if self.transaction.is_open() {
             return Ok(self.transaction.queue(step)?);

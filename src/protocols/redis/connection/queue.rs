@@ -1,4 +1,4 @@
-//! A connection's watched keys, and the commands that it has queued since its `MULTI`.
+//! A connection's watched keys, and the commands that the connection has queued since `MULTI`.
 
 use crate::{
     commands::bytes_of,

@@ -73,8 +73,9 @@ impl Connection<'_> {
         if !self.is_stored(&key, source) && self.service.is_allowed(&Need::Write(Span::Key(key.clone()))) {
             let put = Put { end: PutEnd::AfterMs(SCRIPT_KEPT_MS), ..Put::new(key, source.clone()) };
             match self.shared.executor.write(&self.service, &Txn { then: vec![Op::Put(put)], ..Txn::default() }).await {
-                // Ignore a full quota or state: the script is still cached here, and the client
-                // needs it to release its locks.
+                // Ignore the error if a quota or the state's memory limit is reached. The script is
+                // still cached on this member, and the client needs the script to release its
+                // locks.
                 Ok(_) | Err(ServiceError::Full { .. } | ServiceError::Write(WriteError::StateFull { .. })) => {}
                 Err(error) => return Err(error.into()),
             }

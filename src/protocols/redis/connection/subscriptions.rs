@@ -1,4 +1,5 @@
-//! A connection's channels and patterns. Each is a watch on the keys that hold the messages.
+//! A connection's subscriptions to channels and patterns. Each subscription is a watch on the keys
+//! that hold the messages.
 
 use std::{
     collections::BTreeMap,
@@ -48,7 +49,8 @@ impl Subscriptions {
         self.open.is_empty()
     }
 
-    /// Subscribes to all of these channels or patterns. After an error, it has subscribed to none.
+    /// Subscribes to all of these channels or patterns. If it fails, none of these subscriptions is
+    /// added.
     pub async fn add(
         &mut self,
         service: &Service,
@@ -59,7 +61,8 @@ impl Subscriptions {
         if self.open.len() + names.len() > SUBSCRIPTIONS_MAX {
             return Err(Error::new(format!("ERR a connection may have {SUBSCRIPTIONS_MAX} subscriptions")).into());
         }
-        // Catch up first, or a lagging member would deliver messages from before the subscription.
+        // Catch up first. Otherwise a lagging member would deliver messages from before the
+        // subscription.
         service.catch_up().await?;
         let mut watches = Vec::with_capacity(names.len());
         for name in names {
@@ -81,7 +84,8 @@ impl Subscriptions {
         Ok(Reply::Several(replies.collect()))
     }
 
-    /// Ends the subscriptions with these names, or all of this kind if `names` is empty.
+    /// Ends the subscriptions with these names, or all subscriptions of this kind if `names` is
+    /// empty.
     pub fn remove(&mut self, kind: Kind, mut names: Vec<Bytes>) -> Reply {
         if names.is_empty() {
             names.extend(self.open.keys().filter(|(own, _)| *own == kind).map(|(_, name)| name.clone()));
@@ -97,8 +101,8 @@ impl Subscriptions {
             self.confirmation(kind, "unsubscribe", Some(name))
         });
         let replies = Reply::Several(replies.collect());
-        // Drop the aborted watches now, so that they stop counting against the user's quota before
-        // the next poll.
+        // Drop the aborted watches now rather than at the next poll, so that they stop counting
+        // against the user's quota at once.
         self.messages = std::mem::take(&mut self.messages).into_iter().filter(|it| !it.is_aborted()).collect();
         replies
     }
@@ -108,7 +112,7 @@ impl Subscriptions {
         Reply::Push(vec![Reply::bulk(verb), Reply::or_nil(name), Reply::count(self.open.len())])
     }
 
-    /// Returns the next messages. Fails if a subscription can't go on without a gap.
+    /// Returns the next messages. Fails if a subscription can't continue without missing messages.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Reply, Closed>> {
         match self.messages.poll_next_unpin(context) {
             Poll::Ready(Some(messages)) => Poll::Ready(messages),

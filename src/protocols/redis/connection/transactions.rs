@@ -19,7 +19,7 @@ impl Connection<'_> {
             return Ok(Reply::Error(Error::fixed("ERR WATCH inside MULTI is not allowed")));
         }
         // Mark the transaction as failed until the `WATCH` succeeds. A pipelining client may have
-        // sent its `EXEC` already, which must not run without the watch.
+        // sent its `EXEC` already, and that `EXEC` must not run without the watch.
         self.transaction.is_spoilt = true;
         let done = self.execute(Work::One(Step::Watch(names))).await?;
         let Transaction { watched, watched_bytes, is_spoilt, .. } = &mut self.transaction;

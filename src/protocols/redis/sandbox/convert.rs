@@ -42,7 +42,7 @@ pub fn to_lua(lua: &Lua, reply: &Reply) -> mlua::Result<Value> {
 }
 
 /// Converts a script's result. A small table can refer to one large string many times, so the reply
-/// counts against the job's budget as it grows.
+/// is charged to the job's budget while it is being built.
 pub fn to_reply(value: &Value, overlay: &mut Overlay<'_>, depth: usize) -> Answer {
     let reply = match value {
         Value::Boolean(true) => Reply::Integer(1),

@@ -10,10 +10,11 @@ use super::convert::text_in;
 use crate::{budget::Budget, scripts::hash_of};
 
 const BASE: &[&str] = &["assert", "ipairs", "pairs", "tonumber", "tostring", "type"];
-/// Maximum number of values that `unpack` returns. mlua keeps them on a stack with 8000 slots.
+/// Maximum number of values that `unpack` returns. mlua keeps those values on a stack with 8000
+/// slots.
 const UNPACKED_MAX: i64 = 7000;
 /// Maximum number of elements that `table.insert` or `table.remove` may shift. The memory limit
-/// doesn't bound this, because a sparse table can report any length.
+/// doesn't bound the shifting, because a sparse table can report any length.
 const MOVED_MAX: i64 = 1 << 16;
 
 /// Returns the script's environment, and its table `redis`.
@@ -56,8 +57,8 @@ fn redis(lua: &Lua) -> mlua::Result<Table> {
     redis
         .raw_set("status_reply", lua.create_function(|lua, text: LuaString| lua.create_table_from([("ok", text)]))?)?;
     redis.raw_set("sha1hex", lua.create_function(|_, text: LuaString| Ok(hash_of(&text.as_bytes())))?)?;
-    // Existing scripts call these two functions, so provide them as no-ops. Clients must not write
-    // to a member's log.
+    // Existing scripts call `redis.log` and `redis.replicate_commands`, so provide both as no-ops.
+    // `redis.log` does nothing because clients must not write to a member's log.
     let nothing = lua.create_function(|_, ()| Ok(true))?;
     ["log", "replicate_commands"].into_iter().try_for_each(|name| redis.raw_set(name, &nothing))?;
     for (level, name) in ["LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"].into_iter().enumerate() {
@@ -70,7 +71,7 @@ fn refusal(lua: &Lua, why: &'static str) -> mlua::Result<Function> {
     lua.create_function(move |_, ()| -> mlua::Result<()> { Err(Error::runtime(why)) })
 }
 
-/// An error that reaches the client with its own code.
+/// An error that reaches the client with its own error code.
 #[derive(Debug)]
 pub struct Raised(pub String);
 

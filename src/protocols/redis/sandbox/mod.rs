@@ -1,8 +1,9 @@
 //! Runs Lua scripts.
 //!
 //! Lua 5.1 is unmaintained, and its parser can use freed memory if the garbage collector runs
-//! meanwhile. So each run gets a new interpreter whose collector is stopped, which also keeps users
-//! apart. The interpreter loads only source text, because Lua doesn't verify bytecode.
+//! during parsing. So each run gets a new interpreter whose collector is stopped. A new interpreter
+//! also isolates users from each other. The interpreter loads only source text, because Lua doesn't
+//! verify bytecode.
 
 mod convert;
 mod library;
@@ -44,7 +45,7 @@ pub fn check(source: &[u8], overlay: &mut Overlay<'_>) -> Result<(), Error> {
     compiled.map_err(|error| explain(&error, source, overlay))
 }
 
-/// Runs a script. After an error, the overlay may still have its writes.
+/// Runs a script. After an error, the overlay may still hold the script's writes.
 pub fn run(script: &Script, overlay: &mut Overlay<'_>) -> Answer {
     check_size(&script.source, overlay)?;
     let database = overlay.database;
@@ -65,7 +66,7 @@ fn check_size(source: &[u8], overlay: &mut Overlay<'_>) -> Result<(), Error> {
 }
 
 fn interpreter(budget: Budget) -> mlua::Result<Lua> {
-    // Loading libraries starts the garbage collector, so stop it only afterwards.
+    // Loading libraries starts the garbage collector, so stop the collector after they are loaded.
     let lua = Lua::new_with(StdLib::MATH | StdLib::STRING | StdLib::TABLE, LuaOptions::default())?;
     lua.gc_stop();
     lua.set_memory_limit(lua.used_memory() + budget.bytes)?;
@@ -134,8 +135,8 @@ fn explain(error: &mlua::Error, source: &[u8], overlay: &mut Overlay<'_>) -> Err
         mlua::Error::CallbackError { cause, .. } => return explain(cause, source, overlay),
         mlua::Error::MemoryError(_) => return overlay.halt(Halt::Exceeded(Exceeded::Memory)),
         mlua::Error::SafetyError(why) if why == OUT_OF_TIME => return overlay.halt(Halt::Exceeded(Exceeded::Time)),
-        // Blame any error after the deadline on the time limit: Lua may report it differently, for
-        // example if it was building a message.
+        // Blame any error after the deadline on the time limit: Lua may report the timeout as a
+        // different error, for example if it was building a message at that time.
         _ if overlay.budget.is_late() => return overlay.halt(Halt::Exceeded(Exceeded::Time)),
         mlua::Error::SyntaxError { message, .. } => {
             return Error::new(format!("ERR Error compiling script (new function): {message}"));

@@ -70,7 +70,7 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Returns the applied revision. All events up to it are in the mailbox.
+    /// Returns the applied revision. All events up to that revision are in the mailbox.
     fn observed(&self) -> Revision {
         self.frontend.replica.between_entries(|_, revision| revision)
     }
@@ -98,15 +98,15 @@ impl Connection<'_> {
             return Ok(());
         }
         let admitted = service.admit_read(&Read(request));
-        // Clients ignore the reply to `setWatches`. So even if it is refused, the server restores
-        // the watches that the client's roles allow.
+        // Clients ignore the reply to `setWatches`. So even if the request is refused, the server
+        // restores the watches that the client's roles allow.
         let restores = matches!((request, &admitted), (Request::SetWatches(_), Err(ServiceError::Forbidden { .. })));
         let (changed, state, revision) = self.frontend.replica.between_entries(|state, revision| {
             let changed =
                 if admitted.is_ok() || restores { self.change_watches(request, &state, revision) } else { Ok(()) };
             (changed, state, revision)
         });
-        // Check again, against rules that are as new as the state.
+        // Check the permission again, against access rules that are as new as the state.
         let is_allowed = admitted.is_ok() && service.is_allowed(&Read(request));
         if path_bytes(request) > PATH_BYTES_MAX {
             log.limit(address, &Limit::PathBytes(PATH_BYTES_MAX));
@@ -138,7 +138,8 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Answers the `addAuth` or the step of a SASL login at the head of the queue.
+    /// Answers the login request at the head of the queue, which is an `addAuth` or one step of a
+    /// SASL login.
     fn log_in(&mut self, request: &Request) -> Result<(), Closed> {
         let (settings, log, address) = (&self.frontend.settings.logins, &self.frontend.log, self.client.address);
         let answer = match request {
@@ -193,7 +194,8 @@ impl Connection<'_> {
         self.traffic.last.note(op, xid, zxid, arrived.elapsed());
     }
 
-    /// Planted mistake: replies without first sending the events up to the reply's revision.
+    /// A bug planted to test the simulation: replies without first sending the events up to the
+    /// reply's revision.
     #[cfg(madsim)]
     fn reply_early(&mut self, revision: Revision) {
         self.seen = self.seen.max(revision);

@@ -64,7 +64,8 @@ impl Connection<'_> {
     }
 }
 
-/// Waits until the last node of a closed session is deleted. A large session takes several entries.
+/// Waits until the last node of a closed session is deleted. Deleting the nodes of a large session
+/// takes several log entries.
 async fn session_ends(replica: &Replica, session: SessionId) {
     let pending = || {
         let (index, state) = replica.state();

@@ -1,8 +1,13 @@
 //! The task of one connection.
 //!
-//! Each time the task wakes, it does these steps: read requests, renew the session, collect the
-//! replies to the group of writes in flight, answer from the head of the queue, start the next
-//! group, and send all output in one write.
+//! Each time the task wakes, it does these steps:
+//!
+//! 1. Read requests.
+//! 2. Renew the session.
+//! 3. Collect the replies to the group of writes that is in flight.
+//! 4. Answer the requests at the head of the queue.
+//! 5. Propose the next group of writes.
+//! 6. Send all output in one write to the socket.
 
 mod answers;
 mod groups;
@@ -87,13 +92,14 @@ fn run(
     })
 }
 
-/// The result of a wait by the request at the head of the queue.
+/// The outcome of whatever the request at the head of the queue was waiting for.
 enum Waited {
-    /// This member has caught up with the cluster. That covers all requests up to this number.
+    /// This member has caught up with the cluster. Requests numbered up to this value need no
+    /// further catch-up.
     Synced(u64),
     /// The rate limit allows the caller another request.
     Rested,
-    /// A long read has its answer.
+    /// A long read has finished with this answer.
     Read(Revision, Answer),
 }
 
@@ -112,19 +118,19 @@ struct Connection<'a> {
     pings: Vec<i32>,
     /// The writes in flight.
     group: Option<BoxFuture<'a, Result<InOrder, ServiceError>>>,
-    /// A running count of the nodes in a subtree with a quota. The next group of writes waits for
-    /// it.
+    /// A task in progress that counts the nodes of a subtree that has a quota. The next group of
+    /// writes waits for the count.
     counting: Option<BoxFuture<'a, Result<(), ServiceError>>>,
     /// The sequence number of the next write.
     sequence: u64,
     /// What the request at the head of the queue is waiting for, if anything.
     wait: Option<BoxFuture<'a, Result<Waited, ServiceError>>>,
     /// The number of the newest request that arrived before this member's last catch-up with the
-    /// cluster. Requests up to it need no further catch-up.
+    /// cluster. Requests up to that number need no further catch-up.
     synced: u64,
-    /// The zxid in replies. All events up to it are in the output.
+    /// The zxid that replies carry. All events up to that zxid are already in the output.
     seen: Revision,
-    /// No more requests are read. The connection closes once the queue is answered.
+    /// No more requests are read. The connection closes once all queued requests are answered.
     input_ended: bool,
     closes_session: bool,
     /// This connection's share of `Frontend::buffered`.
@@ -187,7 +193,7 @@ impl<'a> Connection<'a> {
         let input_was_full = self.is_input_full();
         match self.lease.poll(context, now) {
             // A renewal can fail because the client has just closed its own session. Stay open,
-            // since the client still needs the reply to its close.
+            // since the client still needs the reply to its `closeSession`.
             Err(Closed::SessionGone) if self.closes_session => context.waker().wake_by_ref(),
             polled => polled?,
         }
@@ -235,7 +241,8 @@ impl<'a> Connection<'a> {
             self.lease.heard = true;
             match request {
                 Ok(Request::CloseSession) => (self.closes_session, self.input_ended) = (true, true),
-                // As ZooKeeper does, the server answers an unknown operation and closes.
+                // As ZooKeeper does, the server answers an unknown operation and then closes the
+                // connection.
                 Ok(Request::Unknown { op }) if op != op::RECONFIG => {
                     self.frontend.log.closing(self.client.address, format_args!("its operation {op} is unknown"));
                     self.input_ended = true;
@@ -250,8 +257,8 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    /// Publishes the traffic counters, and accounts for the buffers. Fails if they have grown while
-    /// all connections together are over their limit.
+    /// Publishes the traffic counters, and accounts for the buffers. Fails if this connection's
+    /// buffers have grown while the total for all connections is over its limit.
     fn count_buffers(&mut self) -> Result<(), Closed> {
         self.traffic.queued = self.queue.slots().len();
         *self.client.traffic.lock() = self.traffic;

@@ -30,11 +30,11 @@ pub enum Stage {
     Read(Request),
     /// A long read that has taken its copy of the state and runs on another thread.
     Reading,
-    /// A write that waits to be proposed with the next batch.
+    /// A write that waits to be proposed with the next group.
     Write(Request),
     /// A write in flight.
     Sent(Form),
-    /// The answer, with a revision that this member has applied.
+    /// The answer is ready. Also holds a revision that this member has applied.
     Done(Revision, Answer),
 }
 
@@ -63,8 +63,8 @@ impl Queue {
         self.slots.len() >= QUEUE_REQUESTS_MAX || self.bytes >= QUEUE_BYTES_MAX
     }
 
-    /// Whether new events must be held back, because the next reply may have an older revision than
-    /// the applied state and must go first.
+    /// Whether new events must be held back. They must if the next reply may have an older revision
+    /// than the applied state, because that reply has to be sent before the newer events.
     pub fn holds_events(&self) -> bool {
         self.slots.front().is_some_and(|head| head.number <= self.newest_sent || matches!(head.stage, Stage::Reading))
     }
@@ -95,7 +95,7 @@ impl Queue {
         self.slots.push_back(Slot { xid, op, number: self.newest, arrived, stage, bytes });
     }
 
-    /// Replaces the stage of the first request, and returns the former one.
+    /// Replaces the stage of the first request, and returns the previous stage.
     pub fn set_head(&mut self, stage: Stage) -> Option<Stage> {
         self.slots.front_mut().map(|head| std::mem::replace(&mut head.stage, stage))
     }
@@ -169,7 +169,7 @@ impl Queue {
         count
     }
 
-    /// Gives the writes in flight their replies.
+    /// Stores each reply in the slot of the in-flight write that it answers.
     pub fn finish_group(&mut self, replies: Vec<Result<Reply, ServiceError>>) {
         let mut replies = replies.into_iter();
         #[cfg(madsim)]
@@ -201,7 +201,7 @@ fn note_paths<'a>(request: &'a Request, read: &mut BTreeSet<&'a str>) -> bool {
     }
 }
 
-/// Planted mistake: the member numbers a sequential node itself.
+/// A bug planted to test the simulation: the member numbers a sequential node itself.
 #[cfg(madsim)]
 fn number_locally(slot: &mut Slot) {
     if let Stage::Write(Request::Create(create)) = &mut slot.stage

@@ -17,9 +17,9 @@ use crate::{
 };
 
 impl Connection<'_> {
-    /// Applies a request's changes to watches. The caller must keep entries from being applied
-    /// during the call. As in ZooKeeper, the parts of a `multiRead` set no watches, regardless of
-    /// their flags.
+    /// Sets or removes the watches that a request asks for. The caller must keep log entries from
+    /// being applied during the call. As in ZooKeeper, the parts of a `multiRead` set no watches,
+    /// regardless of their flags.
     pub(super) fn change_watches(&self, request: &Request, state: &State, revision: Revision) -> Result<(), Refused> {
         let error = |path: &str| self.view(state).readable(path).err();
         match request {
@@ -61,7 +61,7 @@ impl Connection<'_> {
     }
 
     /// Handles `setWatches` after a reconnect: fires the watches whose events the client has
-    /// missed, and sets the others again. Skips watches that the client's roles forbid.
+    /// missed, and sets the remaining watches again. Skips watches that the client's roles forbid.
     fn restore(&self, watches: &SetWatches, state: &State, revision: Revision) -> Result<(), Refused> {
         let has_role = |path: &&String| self.service.is_allowed(&Node(path.as_bytes()));
         // If the ACL hides a node, its watch is restored without firing. Firing would reveal the

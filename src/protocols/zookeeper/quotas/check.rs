@@ -18,7 +18,7 @@ pub enum Verdict {
     Later,
 }
 
-/// Changes of usage, by the paths of quotas.
+/// Changes in usage, keyed by the path of each quota.
 type Growth = BTreeMap<Arc<[u8]>, Usage>;
 
 /// The state of the quota check for one group of writes.
@@ -26,8 +26,8 @@ pub struct Check<'a> {
     frontend: &'a Frontend,
     /// The applied state, or `None` if there are no quotas.
     state: Option<State>,
-    /// An upper bound on the usage that the group's earlier writes add. It isn't exact, because any
-    /// of them may fail.
+    /// An upper bound on the usage that the group's earlier writes add. The bound isn't exact,
+    /// because any of those writes may fail.
     earlier: Growth,
     is_first: bool,
     /// An earlier write of the group may change a quota.
@@ -138,7 +138,7 @@ impl Counter {
         String::from_utf8_lossy(&self.path)
     }
 
-    /// Warns once each time that the subtree grows past its quota.
+    /// Logs one warning each time that the subtree grows past its quota.
     fn report(&self, Usage { count, bytes }: Usage, is_over: bool) {
         let was_over = std::mem::replace(&mut self.tally.lock().is_reported, is_over);
         if is_over && !was_over {

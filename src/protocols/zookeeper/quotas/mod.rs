@@ -1,13 +1,13 @@
-//! Quotas on subtrees. Soft ones warn, and hard ones refuse.
+//! Quotas on subtrees. Exceeding a soft quota logs a warning, and a hard quota refuses the write.
 //!
-//! For a quota on `/a`, clients create `zookeeper_limits` and `zookeeper_stats` below
+//! For a quota on `/a`, clients create the nodes `zookeeper_limits` and `zookeeper_stats` below
 //! `/zookeeper/quota/a`. The server computes the data of `zookeeper_stats` whenever a client reads
-//! it.
+//! that node.
 //!
 //! Each member tracks the limits, and adds every change of a node to the usage of the quotas above
-//! that node. It counts a whole subtree only once, when a write first needs its usage. As in
-//! ZooKeeper, a write is checked against the nearest quota before it enters the log, so concurrent
-//! writes can exceed a quota together.
+//! that node. The member counts a whole subtree only once, when a write first needs the subtree's
+//! usage. As in ZooKeeper, a write is checked against the nearest quota before the write enters the
+//! log. So several concurrent writes can together exceed a quota.
 
 mod check;
 
@@ -26,12 +26,12 @@ use crate::ancestors::{Ancestors, PathMap};
 /// The parent of all quotas.
 pub const ROOT: &str = "/zookeeper/quota";
 
-/// If this path is a quota's `zookeeper_stats` node, returns the subtree that it measures.
+/// If this path is a quota's `zookeeper_stats` node, returns the subtree that the node measures.
 pub fn measured_by(path: &str) -> Option<&str> {
     path.strip_prefix(ROOT)?.strip_suffix("/zookeeper_stats").filter(|subtree| subtree.starts_with('/'))
 }
 
-/// If this key is a quota's `zookeeper_limits` node, returns the subtree that it limits.
+/// If this key is a quota's `zookeeper_limits` node, returns the subtree that the node limits.
 fn limited_by(key: &[u8]) -> Option<&[u8]> {
     let subtree = path_of(key)?.strip_prefix(ROOT.as_bytes())?.strip_suffix(b"/zookeeper_limits")?;
     subtree.starts_with(b"/").then_some(subtree)
@@ -42,7 +42,7 @@ fn keys_below(path: &[u8]) -> Span {
 }
 
 /// The number of nodes in a subtree, including its root, and the bytes of their data. It can also
-/// be a difference.
+/// be the difference between two usages, and so be negative.
 #[derive(Clone, Copy, Default)]
 pub struct Usage {
     count: i64,
@@ -91,8 +91,8 @@ struct Quota {
 
 /// Parses `count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=9` into soft and hard limits.
 fn parse(data: &[u8]) -> (Limits, Limits) {
-    /// Maximum bytes to parse, far more than the four limits need. It bounds how long parsing
-    /// delays an entry.
+    /// Maximum bytes to parse, far more than the four limits need. The cap bounds how long parsing
+    /// can delay applying a log entry.
     const BYTES_MAX: usize = 1024;
     let (mut soft, mut hard) = (Limits::default(), Limits::default());
     let text = String::from_utf8_lossy(&data[..data.len().min(BYTES_MAX)]);
@@ -142,13 +142,13 @@ impl Counter {
     }
 }
 
-/// All quotas that have a limit, by the paths of their subtrees.
+/// All quotas that have a limit, keyed by the paths of their subtrees.
 #[derive(Default)]
 pub struct Quotas(Mutex<PathMap<Quota>>);
 
 impl Quotas {
-    /// Reads the limits from a state. The caller must keep entries from being applied during the
-    /// call.
+    /// Reads the limits from a state. The caller must keep log entries from being applied during
+    /// the call.
     pub fn load(&self, state: &State) {
         let mut quotas = self.0.lock();
         quotas.clear();

@@ -16,12 +16,13 @@ pub async fn linearizable_read(gateway: &Gateway) -> Result<(), Status> {
     match gateway.frontend.members.check_ready() {
         Err(NotReady::Waits(why)) => return Err(errors::status(ServiceError::Apart(why))),
         Err(NotReady::NoLeader) => return Err(errors::NO_LEADER.into()),
-        // The read below waits until the member has caught up, so these states aren't failures.
+        // The read below waits until the member has caught up, so these readiness states aren't
+        // failures.
         Ok(()) | Err(NotReady::Asking | NotReady::CatchingUp { .. }) => {}
         Err(why) => return Err(errors::own(Code::Unavailable, why)),
     }
     match gateway.frontend.service(&Request::new(()))?.fresh(Freshness::Linearizable).await {
-        // The anonymous user's rate limit doesn't make this member unhealthy.
+        // Hitting the anonymous user's rate limit doesn't make this member unhealthy.
         Ok(()) | Err(ServiceError::Bounded { .. }) => Ok(()),
         Err(error) => Err(errors::status(error)),
     }

@@ -1,7 +1,7 @@
-//! Metrics under etcd's names, so that its alerts and dashboards keep working.
+//! Exports metrics under etcd's names, so that alerts and dashboards written for etcd keep working.
 //!
-//! Each is a real measurement of this member. Metrics without a counterpart here are omitted,
-//! rather than shown as a meaningless zero.
+//! Each metric is a real measurement of this member. etcd metrics that have no counterpart in
+//! Ringfence are omitted, rather than shown as a meaningless zero.
 
 use axum::{extract::State, http::header::CONTENT_TYPE, response::IntoResponse};
 use prost_reflect::{MethodDescriptor, ServiceDescriptor};
@@ -45,7 +45,7 @@ fn write_status(text: &mut Text, members: &Members) {
             "Raft's term, which grows with every election.",
             status.term,
         ),
-        // etcd also declares these two as gauges, despite their names.
+        // These two are gauges in etcd too, although their names end in `_total`.
         (
             "etcd_server_proposals_committed_total",
             "gauge",

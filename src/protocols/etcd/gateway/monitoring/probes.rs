@@ -25,7 +25,7 @@ pub fn probes() -> Router<Gateway> {
             let Some(check) = checks.iter().find(|check| check.name() == name) else {
                 return (StatusCode::NOT_FOUND, "404 page not found\n").into_response();
             };
-            // A check that is asked for by its path can't be excluded.
+            // A check that is requested by its own path can't be excluded.
             run(&gateway, &[*check], &Options { excluded: Vec::new(), ..Options::of(query.as_deref()) }).await
         };
         routes = routes.route(path, get(all)).route(&format!("{path}/{{check}}"), get(one));
@@ -35,8 +35,8 @@ pub fn probes() -> Router<Gateway> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Check {
-    /// Fails if this member's state differs from the other members'. Damage on disk never shows
-    /// here, because it makes the member exit.
+    /// Fails if this member's state differs from the other members'. This check never reports
+    /// damage on disk, because such damage makes the member exit.
     DataCorruption,
     SerializableRead,
     LinearizableRead,
@@ -93,7 +93,8 @@ impl Options {
     }
 }
 
-/// Runs the checks that aren't excluded. The response lists them if one fails, or with `verbose`.
+/// Runs the checks that aren't excluded. The response lists each check's result if any check fails,
+/// or if `verbose` is set.
 async fn run(gateway: &Gateway, checks: &[Check], options: &Options) -> Response {
     let (mut lines, mut all_passed) = (String::new(), true);
     for check in checks.iter().filter(|check| !options.excluded.iter().any(|name| name == check.name())) {
