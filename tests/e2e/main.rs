@@ -1,4 +1,5 @@
-//! End-to-end tests with real members. Run some of them with `scripts/test faults::lost_disks`.
+//! End-to-end tests with real members. To run a subset, pass a filter, as in
+//! `scripts/test faults::lost_disks`.
 
 mod cli;
 mod etcd;

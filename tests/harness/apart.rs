@@ -11,10 +11,10 @@ use tokio::{runtime, sync::oneshot};
 pub struct Apart(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Apart {
-    /// Runs `start` on a new thread, and keeps its result alive there.
+    /// Runs `start` on a new thread, and keeps the value that `start` returns alive on that thread.
     ///
     /// # Panics
-    /// On that thread, if the runtime or the client can't be built.
+    /// The new thread panics if the runtime or the client can't be built.
     pub fn start<T>(builder: ClientBuilder, start: impl AsyncFnOnce(Client) -> T + Send + 'static) -> Self {
         let (alive, killed) = oneshot::channel();
         let thread = thread::spawn(move || {

@@ -10,8 +10,8 @@ use ringfence_cluster::binary;
 
 use super::{raw::text, wait::within};
 
-/// The environment variable with the path of the `ringfence` binary, as [`binary::VARIABLE`] has
-/// the server's.
+/// The environment variable that holds the path of the `ringfence` binary. [`binary::VARIABLE`]
+/// does the same for the server.
 const CLI_VARIABLE: &str = "RINGFENCE_CLI";
 
 static BINARIES: LazyLock<(PathBuf, PathBuf)> = LazyLock::new(|| {
@@ -34,8 +34,8 @@ pub fn cli() -> &'static Path {
     &BINARIES.1
 }
 
-/// Runs `ringfenced` without the caller's `RINGFENCE…` variables until it exits. Returns its exit
-/// code and its standard error.
+/// Runs `ringfenced` until it exits, without the caller's `RINGFENCE…` environment variables.
+/// Returns its exit code and its standard error.
 ///
 /// # Panics
 /// If it doesn't exit.
@@ -61,8 +61,9 @@ pub fn tool() -> PathBuf {
     binary::find("ringfence-cluster", "RINGFENCE_CLUSTER_TOOL").unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Builds the programs. Cargo builds a program only for its own package's tests, so here it may be
-/// missing or stale. This is quick if nothing has changed.
+/// Builds the programs. Cargo builds a program automatically only for the tests of the program's
+/// own package, so for these tests the programs may be missing or stale. The build is quick if
+/// nothing has changed.
 fn build() {
     let own = std::env::current_exe().expect("a test knows its own binary");
     // The test binary's path is `<target>/<profile>/deps/<test>`.

@@ -66,10 +66,10 @@ impl Cli {
         command
     }
 
-    /// Runs a command to its end.
+    /// Runs a command until it exits.
     ///
     /// # Panics
-    /// If it doesn't end by itself.
+    /// If it doesn't exit by itself.
     pub async fn run(&self, arguments: &[&str]) -> Output {
         within("the command line to end", self.command(arguments).output()).await.unwrap()
     }
@@ -87,7 +87,7 @@ impl Cli {
     /// Runs a command with `--json`, and returns the printed objects.
     ///
     /// # Panics
-    /// If it fails, or prints anything else.
+    /// If it fails, or prints anything other than JSON.
     pub async fn objects(&self, arguments: &[&str]) -> Vec<Value> {
         let text = self.text(&[&["--json"], arguments].concat()).await;
         text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -96,7 +96,7 @@ impl Cli {
     /// Runs a command with `--json`, and returns the only printed object.
     ///
     /// # Panics
-    /// If it fails, or prints none or several.
+    /// If it fails, or doesn't print exactly one object.
     pub async fn object(&self, arguments: &[&str]) -> Value {
         let mut objects = self.objects(arguments).await;
         assert_eq!(objects.len(), 1, "{arguments:?}: {objects:?}");

@@ -109,8 +109,8 @@ impl Etcd {
         Ok(Outcome { succeeded: done.succeeded, revision, responses: done.responses })
     }
 
-    /// Writes a key only if the lock's key still has this token. Returns whether it did, and the
-    /// revision.
+    /// Writes `key` only if the key of the lock `held` still has its token. Returns whether the
+    /// write happened, and the revision.
     ///
     /// # Errors
     /// The server's status.
@@ -141,7 +141,7 @@ impl Etcd {
         self.call(CALL_TIMEOUT, async |member| WatchClient::new(member).watch(requests).await).await
     }
 
-    /// Waits until a key is deleted, from a revision on.
+    /// Waits until a key is deleted at revision `from` or later.
     async fn deleted(&self, key: &str, from: i64) -> Result<(), Status> {
         let create = WatchCreateRequest { key: text(key), start_revision: from, ..WatchCreateRequest::default() };
         let mut responses = self.open(create).await?;
@@ -187,8 +187,8 @@ impl Lease {
         Ok(Self { id, until, renewals })
     }
 
-    /// Whether the lease is certainly alive, counting from when the last acknowledged renewal was
-    /// sent.
+    /// Whether the lease is certainly still alive. The TTL is counted from the time at which the
+    /// last acknowledged renewal was sent.
     #[must_use]
     pub fn is_alive(&self) -> bool {
         Instant::now() < *self.until.borrow()
@@ -210,7 +210,7 @@ impl Drop for Lease {
 }
 
 /// Returns the time until which the lease is certainly alive after a renewal that was sent at
-/// `asked`. It leaves a margin for clock drift.
+/// `asked`. The result includes a margin for clock drift.
 fn end(asked: Instant) -> Instant {
     asked + Duration::from_secs(TTL.unsigned_abs()) * 9 / 10
 }

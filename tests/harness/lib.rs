@@ -1,11 +1,13 @@
 //! The harness for tests of the real programs, over real sockets and real disks.
 //!
 //! [`TestCluster`] starts the members, and [`raw`] calls them as a generated gRPC client would.
-//! [`load`] keeps clients busy during faults, and checks their history with the simulation's
-//! checkers. [`overload`] and [`snapshots`] are larger workloads that tests and benchmarks share.
+//! [`load`] keeps clients busy during faults, and checks the history of their calls with the
+//! simulation's checkers. [`overload`] and [`snapshots`] are larger workloads that tests and
+//! benchmarks share.
 //!
-//! No test asserts a duration, or sleeps to stay in step. Tests [`wait`] for a condition, and name
-//! it if it doesn't come. No test installs anything: one that lacks a program calls [`skip()`].
+//! Tests never assert how long something takes, and never sleep to synchronize. Instead they
+//! [`wait`] for a condition, and report that condition if the wait times out. Tests install
+//! nothing: a test that needs a missing program calls [`skip()`].
 
 pub mod apart;
 pub mod binaries;

@@ -1,5 +1,5 @@
-//! A load for fault tests. Clients take a lock in turns, write under its token, and write their own
-//! keys, while a watcher records all changes.
+//! A workload for fault tests. Clients take turns holding a lock, write with its fencing token, and
+//! also write keys of their own. Meanwhile a watcher records all changes.
 
 use std::{
     collections::BTreeSet,
@@ -69,10 +69,11 @@ impl Shared {
 }
 
 impl Load {
-    /// Starts this many clients on a running cluster, and a watch from its first revision.
+    /// Starts this many clients on a running cluster. Also starts a watch from the cluster's first
+    /// revision.
     pub async fn start(test_cluster: &TestCluster, clients: ClientId) -> Self {
-        // Use a counter as the clock. Its readings never tie, and no check depends on how long
-        // something took on a busy machine.
+        // Use a counter as the clock. No two of its readings are equal, and no check depends on how
+        // long something took on a busy machine.
         let moments = AtomicU64::new(0);
         let recorder = Recorder::new(move || moments.fetch_add(1, Ordering::SeqCst));
         let watcher = tokio::spawn(watch(test_cluster.client().await, recorder.clone()));
@@ -99,8 +100,8 @@ impl Load {
         .await;
     }
 
-    /// Stops the clients, and checks everything: their calls, the watcher's events, and the
-    /// members' states. All members must run.
+    /// Stops the clients, and checks everything: the clients' calls, the watcher's events, and the
+    /// members' states. All members must be running.
     ///
     /// # Panics
     /// If a guarantee was violated.
@@ -140,8 +141,8 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
         turn += 1;
         let key = format!("w/own/{id}");
         record_put(&shared.recorder, id, &client.kv(), &key, &format!("{id}-{turn}")).await;
-        // Record the session as 0. The client library opens the lock's session internally, so only
-        // the log has its id.
+        // Record the session as 0. The client library opens the lock's session internally, so the
+        // real id is known only from the log.
         let (lock, suffix) = (LOCK.to_owned(), String::new());
         let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
         let call = shared.recorder.call(id, action);
@@ -170,15 +171,16 @@ pub async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
-/// Writes under the lock. Returns whether the client believes that it held the lock to the end.
+/// Writes while holding the lock. Returns whether the client believes that it held the lock the
+/// whole time.
 async fn hold(id: ClientId, turn: u64, client: &Client, guard: &LockGuard, recorder: &Recorder) -> bool {
     let token = guard.token();
     for step in 0..3 {
         if !recorder.belief(id, LOCK, Mode::Exclusive, token, || guard.is_valid()) {
             return false;
         }
-        // One write goes through the session, so it takes effect exactly once. The others may end
-        // with an unknown outcome.
+        // One write goes through the session, so it takes effect exactly once. The other writes may
+        // end with an unknown outcome.
         let kv = if step == 1 { guard.session().kv() } else { client.kv() };
         let value = format!("{id}-{turn}-{step}");
         record_fenced(recorder, id, &kv, token, &value).await;
@@ -240,9 +242,10 @@ async fn watch(client: Client, recorder: Recorder) -> ByRevision {
     }
 }
 
-/// Reconstructs the log for the recorder. It reads the versions of the clients' keys one by one, so
-/// that no response limit truncates them. The watch is thus checked against an independent source.
-/// Only the claims come from the watch itself.
+/// Reconstructs the log for the recorder. The versions of the clients' keys are read from the
+/// cluster, so that the watch is checked against an independent source. Only the claims come from
+/// the watch itself. The versions are read one at a time, so that no limit on response size can
+/// truncate them.
 async fn record_log(recorder: &Recorder, kv: &Kv, mut watched: ByRevision) {
     let written = recorder.read(|history| {
         let keys = history.calls.iter().filter_map(|call| match &call.action {
@@ -267,7 +270,7 @@ async fn record_log(recorder: &Recorder, kv: &Kv, mut watched: ByRevision) {
     known.into_iter().for_each(|(revision, at)| recorder.known(revision, at));
 }
 
-/// All versions of a key that was neither deleted nor compacted, the newest first.
+/// Returns all versions of a key, newest first. The key must never have been deleted or compacted.
 async fn versions(kv: &Kv, key: &str) -> Vec<Version> {
     let mut versions = Vec::new();
     let mut revision = 0;

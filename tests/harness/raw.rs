@@ -116,7 +116,7 @@ impl Raw {
         Ok(answer.versions.into_iter().rev().map(version).collect())
     }
 
-    /// The values of a key that haven't been compacted, newest first.
+    /// The values that a key has had since the last compaction, newest first.
     ///
     /// # Panics
     /// If the node refuses.
@@ -156,7 +156,7 @@ impl Raw {
         Ok(self.lock.describe(request).await?.into_inner())
     }
 
-    /// Whether the token is a current owner.
+    /// Whether the token belongs to a current owner of the lock.
     ///
     /// # Errors
     /// The server's status.

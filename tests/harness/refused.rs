@@ -1,4 +1,4 @@
-//! Assertions about refusals, and about the state that they must leave unchanged.
+//! Assertions that a call is refused, and that the refusal leaves the state unchanged.
 
 use std::fmt::Debug;
 

@@ -12,13 +12,15 @@ const REPORT_VARIABLE: &str = "TEST_REPORT";
 
 /// Reports that the current test can't run, and why. The caller then returns.
 ///
-/// `scripts/test` lists skipped tests in its last lines, and `.ci/run` fails if there is one.
+/// `scripts/test` lists skipped tests in its last lines, and `.ci/run` fails if any test was
+/// skipped.
 ///
 /// # Panics
 /// If the report can't be written.
 pub fn skip(reason: &str) {
     let line = format!("skipped: {}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    // The test runner would hide `eprintln!` in a test that passes.
+    // Write to standard error directly, because the test runner hides the output of `eprintln!` in
+    // a test that passes.
     io::stderr().write_all(line.as_bytes()).expect("standard error is writable");
     if let Some(path) = env::var_os(REPORT_VARIABLE) {
         let report = OpenOptions::new().create(true).append(true).open(path);

@@ -41,9 +41,9 @@ impl TestCluster {
         Self::of(Cluster::builder().nodes(nodes)).await
     }
 
-    /// Returns a builder with long election timeouts, for a test that needs one member to stay
-    /// leader or eligible. With the default timeouts, a busy machine or one slow sync could
-    /// legitimately change that.
+    /// Returns a builder with long election timeouts, for a test that needs a member to stay the
+    /// leader, or to stay eligible for election. With the default timeouts, a busy machine or one
+    /// slow sync could legitimately change that.
     #[must_use]
     pub fn steady(nodes: usize) -> Builder {
         let builder = Cluster::builder().nodes(nodes).setting("election_timeout_ms_min", 1500);
@@ -69,8 +69,8 @@ impl TestCluster {
     }
 
     /// Starts a cluster with this program, which must be the server or exec it. Waits until the
-    /// cluster has raised its feature level. That takes revision 1, so clients' writes begin at
-    /// revision 2.
+    /// cluster has raised its feature level. Raising the level uses up revision 1, so clients'
+    /// writes begin at revision 2.
     ///
     /// # Panics
     /// If it can't be started.
@@ -99,7 +99,7 @@ impl TestCluster {
     /// One node's process id.
     ///
     /// # Panics
-    /// If it doesn't run.
+    /// If it isn't running.
     #[must_use]
     pub fn pid(&self, id: u64) -> i32 {
         self.node(id).process().expect("a process").pid()
@@ -154,7 +154,7 @@ impl TestCluster {
     /// equal. No client may be writing, and no session may be open.
     ///
     /// # Panics
-    /// If they never get there, or their states differ.
+    /// If the members never reach the same log index, or their states differ.
     pub async fn settle(&self) {
         // Use a constant clock, because the order of the status reports doesn't matter here.
         let recorder = Recorder::new(|| 0);
@@ -163,12 +163,13 @@ impl TestCluster {
             for server in self.ids() {
                 let status = self.raw(server).status().await.map_err(|status| format!("{status:?}"))?;
                 let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
-                // The entries between two status reports aren't visible from outside, so record the
-                // jump as an installed snapshot.
+                // The test can't see the entries that a member applied between two status reports,
+                // so record the jump as if the member had installed a snapshot.
                 recorder.applied(Applied { server, life: 1, at: 0, index, hash, revision, installed: true });
                 indexes.insert(index);
             }
-            // Also check that the states reported on the way agree at equal indexes.
+            // Also check the reports collected so far: any two with the same log index must have
+            // the same state.
             recorder.read(check_history);
             if indexes.len() == 1 { Ok(()) } else { Err(format!("they are at {indexes:?}")) }
         })

@@ -1,4 +1,4 @@
-//! TLS between a test and the nodes of a cluster that has it.
+//! TLS connections from a test to the nodes of a cluster that uses TLS.
 
 use std::{path::Path, time::Duration};
 

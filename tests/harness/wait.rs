@@ -11,7 +11,7 @@ pub const PATIENCE: Duration = Duration::from_secs(60);
 /// Polls `condition` until it succeeds, and returns its value.
 ///
 /// # Panics
-/// After [`PATIENCE`]. The message has `what` and the last error.
+/// After [`PATIENCE`]. The panic message includes `what` and the last error.
 pub async fn until<T, E: Debug>(what: &str, mut condition: impl AsyncFnMut() -> Result<T, E>) -> T {
     let start = Instant::now();
     loop {

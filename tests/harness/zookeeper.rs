@@ -1,5 +1,5 @@
-//! A minimal ZooKeeper client. It sends no pings and doesn't reconnect, so that tests decide both.
-//! Its functions panic on answers that a test doesn't expect.
+//! A minimal ZooKeeper client. It sends no pings and doesn't reconnect, so that each test controls
+//! when those happen. Its functions panic on answers that a test doesn't expect.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -89,7 +89,7 @@ pub struct Zk {
     pub session: ConnectResponse,
     /// The zxid of the last reply.
     pub zxid: i64,
-    /// The events received so far, each as its kind and path: `3 /a`.
+    /// The events received so far, each as its kind and path, such as `3 /a`.
     pub events: Vec<String>,
     input: BytesMut,
     /// The xids and operations of the unanswered requests.
@@ -119,7 +119,7 @@ impl Zk {
         Some(zk)
     }
 
-    /// Returns the handshake that continues this session.
+    /// Builds the handshake request that resumes this session.
     pub fn resumption(&self) -> ConnectRequest {
         let ConnectResponse { session, password, .. } = self.session.clone();
         ConnectRequest { last_zxid: self.zxid, session, password, ..new_session() }
@@ -147,7 +147,8 @@ impl Zk {
         within("the server to read", self.stream.write_all(&output)).await.unwrap();
     }
 
-    /// Reads the next reply, and collects the events before it. Checks the order of replies.
+    /// Reads the next reply, and collects the events that arrive before that reply. Checks the
+    /// order of replies.
     pub async fn reply(&mut self) -> Result<Response, i32> {
         let (xid, op) = self.unanswered.pop_front().expect("a request");
         loop {
@@ -192,8 +193,8 @@ impl Zk {
         }
     }
 
-    /// Syncs with the leader, and then returns and clears the watch events. They cover all writes
-    /// that the cluster has acknowledged.
+    /// Syncs with the leader, and then returns and clears the watch events. Thanks to the sync, the
+    /// events cover all writes that the cluster has acknowledged.
     pub async fn take_events(&mut self) -> Vec<String> {
         self.all([Request::Sync { path: "/".into() }]).await;
         std::mem::take(&mut self.events)

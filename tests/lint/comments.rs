@@ -6,7 +6,7 @@ const COLUMNS_MAX: usize = 100;
 /// A sentence that begins with one of these words hides its actor.
 const VAGUE_STARTS: &[&str] = &["Who", "Whoever", "Whatever"];
 
-/// Comments that break a rule.
+/// Finds the comments that break a rule.
 pub fn violations(sources: &[Source]) -> Vec<String> {
     let faults = sources.iter().flat_map(|source| {
         let lines = (1..).zip(source.text.lines());

@@ -9,7 +9,8 @@ use crate::{
     tree::{Source, manifests},
 };
 
-/// The groups of crates. A crate may depend on its own group, and on those that are listed for it.
+/// The groups of crates. A crate may depend on crates in its own group, and in the groups listed
+/// for that group.
 const GROUPS: &[(&str, &[&str])] = &[
     ("src/server/", &["src/protocols/", "src/engine/", "proto/", "src/common/"]),
     ("src/protocols/", &["src/engine/", "proto/", "src/common/"]),
@@ -23,11 +24,11 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("tests/", &["simulation/", "cluster/", "src/", "proto/"]),
 ];
 
-/// Protocol and log storage crates, which crates of pure logic must not use.
+/// Crates for network protocols and for log storage. Crates that hold pure logic must not use them.
 const PROTOCOLS_AND_LOGS: &[&str] =
     &["axum", "http", "hyper", "openraft", "openraft-rt", "ringfence-raft", "sled", "tonic", "tonic-types", "tower"];
 
-/// Dependencies that the groups would allow, and these folders still must not have.
+/// Dependencies that `GROUPS` would allow, but that the crates in these folders must not have.
 const NEVER: &[(&str, &[&str])] = &[
     ("src/engine/core/", PROTOCOLS_AND_LOGS),
     ("src/engine/codec/", PROTOCOLS_AND_LOGS),
@@ -40,16 +41,17 @@ const NEVER: &[(&str, &[&str])] = &[
         "src/protocols/",
         &["ringfence-raft", "ringfence-grpc", "ringfence-etcd", "ringfence-http", "ringfence-zookeeper"],
     ),
-    // The client is light, since applications link it.
+    // The client must have few dependencies, since applications link it.
     ("src/sdk/client/", &["imbl", "openraft", "openraft-rt", "sled", "zstd"]),
 ];
 /// The only crates that the pure core may depend on.
 const CORE_MAY_USE: &[&str] = &["bytes", "imbl", "thiserror", "xxhash-rust"];
 
-/// The services of the gRPC protocol; they share all other modules beside them.
+/// The modules that implement the gRPC services. They must not use each other, but may use any
+/// other module of their crate.
 const SERVICES: &[&str] = &["access", "cluster", "election", "kv", "lock", "session", "watch"];
 
-/// The layers of the client, each above those that it may name.
+/// The layers of the client, lowest first. A layer may use only the layers listed before it.
 const CLIENT: &[&str] = &["wire", "call", "session", "api", "recipes", "environment"];
 
 /// The folder of each of our crates, with a final slash, by package name.
@@ -62,10 +64,11 @@ fn folders() -> BTreeMap<String, String> {
     named.collect()
 }
 
-/// Dependencies that break a rule, and crates outside of all groups.
+/// Finds dependencies that break a rule, and crates that belong to no group.
 pub fn forbidden_dependencies() -> Vec<String> {
     let folders = folders();
-    // The packages for Python and Node stand beside the groups: people install from their paths.
+    // The packages for Python and Node belong to no group. They sit directly in `src`, because
+    // people install them by path.
     let ruled = manifests()
         .into_iter()
         .filter(|manifest| !["src/python/Cargo.toml", "src/node/Cargo.toml"].contains(&manifest.path.as_str()));
@@ -74,7 +77,7 @@ pub fn forbidden_dependencies() -> Vec<String> {
         .collect()
 }
 
-/// Crates whose folder is inside that of another crate.
+/// Finds crates whose folder is inside another crate's folder.
 pub fn nested_crates() -> Vec<String> {
     let folders = folders();
     let is_nested = |inner: &&String| folders.values().any(|outer| outer != *inner && inner.starts_with(outer));
@@ -103,7 +106,7 @@ fn forbidden_in(folders: &BTreeMap<String, String>, folder: &str, manifest: &str
     forbidden.map(|(table, name)| format!("{folder}Cargo.toml: [{table}] {name}")).collect()
 }
 
-/// Lines of services that name another service.
+/// Finds lines in which one gRPC service refers to another.
 pub fn services_that_look_sideways(sources: &[Source]) -> Vec<String> {
     let services = sources.iter().filter_map(|source| {
         let path = source.path.strip_prefix("src/protocols/grpc/")?;
@@ -123,14 +126,15 @@ pub fn services_that_look_sideways(sources: &[Source]) -> Vec<String> {
     found.collect()
 }
 
-/// Finds layers of the client that have no file, for which the layer rule would check nothing.
+/// Finds layers of the client that have no file. The layer rule would silently check nothing for
+/// such a layer.
 pub fn empty_client_layers(sources: &[Source]) -> Vec<String> {
     let is_empty =
         |layer: &&&str| !sources.iter().any(|source| source.path.starts_with(&format!("src/sdk/client/{layer}/")));
     CLIENT.iter().filter(is_empty).map(|layer| (*layer).to_owned()).collect()
 }
 
-/// Finds lines of the client that use a higher layer, or a re-export of `lib.rs`.
+/// Finds lines of the client that use a higher layer, or a name that `lib.rs` re-exports.
 pub fn client_layers_that_look_up(sources: &[Source]) -> Vec<String> {
     let layers = sources.iter().filter_map(|source| {
         let path = source.path.strip_prefix("src/sdk/client/")?;

@@ -1,16 +1,17 @@
-//! Finds files of a crate that import each other in a circle.
+//! Finds import cycles between the files of a crate.
 //!
-//! A file imports the file that defines a name, whichever re-exports lead there. Tests and `mod`
-//! lines don't count.
+//! An import counts as a dependency on the file that defines the name, even if the name is reached
+//! through re-exports. Tests and `mod` lines don't count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{measure, tree::Source};
 
-/// A path inside a crate, without `crate::`. The crate's root is empty.
+/// A path inside a crate, without `crate::`. The empty path stands for the crate's root.
 type Path = Vec<String>;
 
-/// Longer chains of re-exports aren't followed, so that a loop of them ends.
+/// Maximum length of a chain of re-exports to follow. The limit keeps a loop of re-exports from
+/// being followed forever.
 const RE_EXPORTS_MAX: usize = 8;
 
 /// The folder of each crate, with a final slash: every folder that has a `lib.rs` or a `main.rs`.
@@ -29,7 +30,8 @@ impl Imports {
         let mut inner = crate_folders(sources);
         inner.retain(|other| other.starts_with(folder) && *other != folder);
         let is_own = |source: &&Source| !source.is_test() && !inner.iter().any(|other| source.path.starts_with(other));
-        // Beside a library, `main.rs` is a crate of its own, which no file of the library can name.
+        // In a folder that also has a `lib.rs`, `main.rs` is a separate crate, so no file of the
+        // library can import it.
         let has_library = sources.iter().any(|source| source.path == format!("{folder}lib.rs"));
         let root = if has_library { "lib" } else { "main" };
         let modules =
@@ -42,7 +44,7 @@ impl Imports {
         Self(imports.collect())
     }
 
-    /// Every import that is part of a circle.
+    /// Returns every import that is part of a cycle.
     pub fn circles(&self) -> Vec<(String, String)> {
         let imports = self.0.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
         imports.filter(|(from, to)| self.reaches(to, from)).map(|(from, to)| (from.clone(), to.clone())).collect()
@@ -59,9 +61,10 @@ impl Imports {
 
 struct Module {
     file: String,
-    /// The paths of its `use` statements, through which other files may reach a name.
+    /// The paths in the module's `use` statements. Other files may import these names through this
+    /// module.
     uses: Vec<Path>,
-    /// The paths that its own code needs.
+    /// The paths that the module's own code refers to.
     named: Vec<Path>,
     defined: BTreeSet<String>,
 }
@@ -78,7 +81,8 @@ impl Module {
                     uses.extend(expand(tree));
                     named.extend(expand(tree).into_iter().filter(|_| visibility.is_empty()));
                 }
-                // `mod dial;` doesn't use the function in `pub use dial::dial;`.
+                // Skip `mod` lines. Otherwise `mod dial;` would count as a use of the function that
+                // `pub use dial::dial;` re-exports.
                 None if statement.ends_with(';') && statement.split(' ').any(|word| word == "mod") => {}
                 None => {
                     let paths = statement.split(|c: char| !c.is_alphanumeric() && !"_:".contains(c)).map(segments);
@@ -102,7 +106,8 @@ impl Module {
 struct Modules(BTreeMap<Path, Module>);
 
 impl Modules {
-    /// The module that defines `path` as the module `from` writes it; `None` for other crates.
+    /// Resolves `path`, as written in the module `from`, to the module that defines it. Returns
+    /// `None` for a path into another crate.
     fn home(&self, from: &Path, path: &[String], re_exports: usize) -> Option<&Module> {
         let mut at = from.clone();
         for (depth, name) in path.iter().enumerate() {
@@ -130,7 +135,7 @@ impl Modules {
     }
 }
 
-/// The paths in the tree of a `use` statement.
+/// Expands the nested braces of a `use` statement into a list of full paths.
 fn expand(tree: &str) -> Vec<Path> {
     let (mut paths, mut prefixes) = (Vec::new(), Vec::<Path>::new());
     for piece in tree.split_inclusive(['{', '}', ',', ';']) {

@@ -12,13 +12,15 @@ mod tree;
 
 use tree::{Source, root, sources};
 
-/// A file has one job. Blank lines and comments don't count.
+/// Maximum lines of code in a file, so that each file has one job. Blank lines and comments don't
+/// count.
 const FILE_LINES_MAX: usize = 450;
-/// A function does one thing at one level. Counted in the same way, from its signature to its
-/// closing brace.
+/// Maximum lines of code in a function, from its signature to its closing brace, so that each
+/// function does one thing. Blank lines and comments don't count.
 const FUNCTION_LINES_MAX: usize = 90;
 
-/// Everything that may stand at the top level, apart from what git ignores.
+/// The files and folders that are allowed at the repository's top level, apart from those that git
+/// ignores.
 const TOP_LEVEL: &[&str] = &[
     ".ci",
     ".dockerignore",
@@ -46,8 +48,8 @@ const TOP_LEVEL: &[&str] = &[
 /// Top-level entries that programs create, and git ignores.
 const LEFT_BEHIND: &[&str] = &[".ringfence", "target"];
 
-/// Words forbidden in source files, each with its meaning. They are split in two, so that this file
-/// doesn't contain them.
+/// Words forbidden in source files, each with its meaning. Each word is split in two, so that this
+/// file doesn't break the rule itself.
 const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("todo", "!(", "a piece of work that stops the program"),
     ("unimplemented", "!(", "a piece of work that stops the program"),
@@ -57,8 +59,8 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("apt-", "get ", "only `.ci/run` installs packages"),
 ];
 
-/// The paths that may name openraft: the raft crate, the replacement for a part of openraft, and
-/// tests of the log's files without a server.
+/// The paths that may refer to openraft: the raft crate, our replacement for a crate that openraft
+/// uses, and the tests that work on the log's files without a server.
 const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "src/common/base2histogram/", "tests/power/", "tests/lint"];
 /// The paths that may name sled: the log engine, and its crash tests, which open the database
 /// directly.
@@ -171,7 +173,7 @@ fn branches_of_a_select_have_an_order() {
     );
 }
 
-/// Finds each `select!` that picks a branch at random in code that the simulation runs.
+/// In code that the simulation runs, finds each `select!` that picks its branch at random.
 fn drawn_selects(sources: &[Source]) -> Vec<String> {
     let outside = ["src/tools/bench/", "src/tools/versus/", "src/sdk/client/examples/", "src/tools/cli/", "tests/"];
     let inside = sources.iter().filter(|source| !outside.iter().any(|path| source.path.starts_with(path)));
@@ -183,7 +185,7 @@ fn drawn_selects(sources: &[Source]) -> Vec<String> {
     lines.collect()
 }
 
-/// Finds lines that name one of `crates`, in files outside the path prefixes in `may`.
+/// Finds lines that name one of `crates`, in files whose paths don't begin with a prefix in `may`.
 fn naming(sources: &[Source], crates: &[&str], may: &[&str]) -> Vec<String> {
     let others = sources.iter().filter(|source| !may.iter().any(|path| source.path.starts_with(path)));
     let lines = others.flat_map(|source| {

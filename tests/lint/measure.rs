@@ -1,16 +1,17 @@
-//! Reads Rust as text. That is enough, since `scripts/verify` also checks the format: a function's
-//! closing brace has the indentation of its first line.
+//! Measures Rust code as plain text, without parsing it. That works because `scripts/verify`
+//! enforces the formatting, so a function's closing brace is indented like the function's first
+//! line.
 
 /// A function in a file.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Function {
-    /// Line of its signature, from 1.
+    /// The line number of the function's signature, counted from 1.
     pub begins: usize,
     /// Lines of code, signature and closing brace included.
     pub lines: usize,
 }
 
-/// Lines of code with their numbers: not blank, and not comments.
+/// Returns the lines of code with their line numbers. Blank lines and comments are skipped.
 pub fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let mut in_block_comment = false;
     (1..).zip(text.lines()).filter(move |(_, line)| {
@@ -29,7 +30,7 @@ pub fn code_lines(text: &str) -> usize {
     code(text).count()
 }
 
-/// All functions, nested ones too, in order of their ends.
+/// Returns all functions, including nested ones, sorted by their last line.
 pub fn functions(text: &str) -> Vec<Function> {
     let mut found = Vec::new();
     let mut open: Vec<Open> = Vec::new();
@@ -48,7 +49,7 @@ pub fn functions(text: &str) -> Vec<Function> {
         inner.body |= line.ends_with('{');
         let ends = match inner.body {
             true => line == "}" && indent == inner.indent,
-            // A signature without a body, or with one on the same line.
+            // The function ends on this line if it has no body, or if its body is on the same line.
             false => line.ends_with([';', '}']),
         };
         if ends {
@@ -65,8 +66,8 @@ struct Open {
     function: Function,
 }
 
-/// Lines of code with their numbers. A `use` that spans several lines counts as one, with its first
-/// line's number.
+/// Returns the lines of code with their line numbers. A `use` that spans several lines is joined
+/// into one line, which gets the number of its first line.
 pub fn statements(text: &str) -> Vec<(usize, String)> {
     let mut found: Vec<(usize, String)> = Vec::new();
     let mut in_use = false;
@@ -80,7 +81,7 @@ pub fn statements(text: &str) -> Vec<(usize, String)> {
     found
 }
 
-/// The statement names this crate: as the head of a path, or as what a `use` begins with.
+/// Whether the statement refers to the crate `name`, at the start of a path or of a `use`.
 pub fn names_crate(statement: &str, name: &str) -> bool {
     if is_use(statement) {
         let path = statement.split_once("use ").map_or("", |(_, path)| path.trim_start_matches("::"));
@@ -94,7 +95,7 @@ pub fn names_crate(statement: &str, name: &str) -> bool {
     })
 }
 
-/// The statement names this module somewhere in a path.
+/// Whether a path in the statement contains the module `name`.
 pub fn names_module(statement: &str, name: &str) -> bool {
     statement.match_indices(&format!("{name}::")).any(|(at, _)| {
         let before = statement[..at].chars().next_back();
@@ -102,7 +103,7 @@ pub fn names_module(statement: &str, name: &str) -> bool {
     })
 }
 
-/// The line begins a `use` statement.
+/// Whether the line begins a `use` statement.
 pub fn is_use(line: &str) -> bool {
     ["use ", "pub use ", "pub(crate) use ", "pub(super) use "].iter().any(|start| line.starts_with(start))
 }

@@ -10,14 +10,14 @@ const FOLDERS: &[&str] = &["cluster", "proto", "simulation", "src", "tests"];
 
 /// One file of the repository.
 pub struct Source {
-    /// From the repository's root, with slashes.
+    /// The path relative to the repository's root, with forward slashes.
     pub path: String,
     /// Its contents.
     pub text: String,
 }
 
 impl Source {
-    /// It holds tests and nothing else.
+    /// Whether the file holds only tests.
     pub fn is_test(&self) -> bool {
         self.path.ends_with("_tests.rs") || self.path.ends_with("/tests.rs") || self.path.contains("/tests/")
     }
@@ -48,7 +48,7 @@ fn files_ending_with(end: &str) -> Vec<Source> {
     found
 }
 
-/// Names in a directory, in order.
+/// Returns the sorted names of a directory's entries.
 pub fn names_in(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).expect("a directory of the repository can be read");
     let mut names: Vec<String> =

@@ -1,4 +1,5 @@
-//! `ringfenced check` must predict how a server starts on a disk image after a power cut.
+//! Runs `ringfenced check` on the disk image that a power cut leaves. The check's verdict must
+//! agree with what happens when a server starts on that image.
 
 use std::path::Path;
 

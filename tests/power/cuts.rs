@@ -1,5 +1,5 @@
-//! Checks that power cuts lose nothing. With a durability rule broken they do lose data, which
-//! shows that the test can detect a loss.
+//! Checks that power cuts lose no data. Also checks that they do lose data when a durability rule
+//! is broken on purpose, which shows that the test can detect a loss.
 #![cfg(not(madsim))]
 
 use ringfence_power::{
@@ -32,7 +32,8 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
 #[cfg(not(feature = "broken-rules"))]
 #[test]
 fn a_power_cut_during_an_upgrade_loses_nothing() {
-    // These seeds cover the last release's directory, and a generated one.
+    // One of these seeds uses the last release's data directory, and the other uses a generated
+    // directory.
     for seed in [2, 3] {
         let outcome = upgrading::run(seed, CUTS, None).unwrap();
         let losses: Vec<String> = outcome.losses.iter().map(ToString::to_string).collect();
@@ -67,8 +68,8 @@ fn found(broken: &[ringfence_raft::engine::rules::Rule], first_seed: u64) -> boo
 
 /// All rules share one test, because breaking a rule affects the whole process.
 ///
-/// `OpenSynced` and `NoFlusher` are left out: breaking only one of them loses nothing in the images
-/// that were tried. See `docs/testing.md`.
+/// `OpenSynced` and `NoFlusher` are left out: breaking either rule alone caused no loss in any
+/// image that was tried. See `docs/testing.md`.
 #[cfg(feature = "broken-rules")]
 #[test]
 fn broken_rules_are_found() {

@@ -1,5 +1,6 @@
 //! The database's file stays small under load. This test needs a process of its own: sled frees a
-//! segment only once every thread of the process has returned from its current call into sled.
+//! segment only after every thread in the process has returned from its current sled call, so other
+//! tests could delay the freeing.
 #![cfg(not(madsim))]
 
 use bytes::Bytes;
@@ -8,8 +9,9 @@ use ringfence_raft::engine::{
     disk::{DiskEngine, create},
 };
 
-/// Each sync also asserts the write budget (rule 5 in `sled.rs`). This test stresses that with
-/// small segments, and with sled's cleaner at its busiest.
+/// Each sync also asserts that the write budget is kept (rule 5 in `sled.rs`). This test puts that
+/// assertion under stress by using small segments, and by keeping sled's cleaner as busy as
+/// possible.
 #[test]
 fn the_file_stops_growing_when_the_log_is_purged() {
     const KEPT: u64 = 256;

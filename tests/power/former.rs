@@ -1,4 +1,4 @@
-//! Data directories as former versions left them, with their newest batches in `log.tail`.
+//! Builds data directories as older versions left them, with the newest batches in `log.tail`.
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
@@ -23,7 +23,7 @@ const PAGE_BYTES: usize = 4096;
 pub struct Contents {
     /// The records, by index.
     pub records: BTreeMap<u64, Bytes>,
-    /// The marks.
+    /// The marks: small values that are stored beside the log's records, such as the vote.
     pub marks: BTreeMap<Mark, Bytes>,
 }
 
@@ -107,8 +107,9 @@ pub fn generated(data: &Path, rng: &mut SmallRng) -> Result<Contents> {
     Ok(contents)
 }
 
-/// Imitates an older version that runs after a downgrade. It writes batches to a new tail, in two
-/// segments, and their last number to the marker. Applies the batches to `contents`.
+/// Imitates an older version that runs after a downgrade. Writes batches to a new tail that has two
+/// segments, and writes the last batch's number to the marker file `log.synced`. Also applies the
+/// batches to `contents`.
 ///
 /// # Errors
 /// Any I/O error from the disk.
@@ -122,8 +123,8 @@ pub fn run_former_version(data: &Path, contents: &mut Contents, rng: &mut SmallR
             number += 1;
             segment.extend(frame(number, salt, &contents.next_batch(rng)));
         }
-        // Add a stale frame, as if from the segment's earlier use. Its number fits, but its salt
-        // doesn't, so it must be ignored.
+        // Add a stale frame, as if left over from an earlier use of the segment. The frame has the
+        // expected number but the wrong salt, so it must be ignored.
         segment.extend(frame(number + 1, !salt, &[Write::Truncate { from: 0 }]));
         segment.resize(TAIL_SEGMENT_BYTES, 0);
     }

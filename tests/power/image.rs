@@ -1,12 +1,13 @@
-//! Builds the disk images that a power cut can leave. An image has all synced data, and any part of
-//! the unsynced data that a disk may have written by itself. The model is:
+//! Builds the disk images that a power cut can leave. An image has all synced data, plus any part
+//! of the unsynced data that the disk may already have written. The model is:
 //!
 //! - `fsync` and `fdatasync` make a file's bytes and length durable; `sync_file_range` makes
 //!   nothing durable.
-//! - A 512-byte sector is written atomically, and has the contents that it had at some moment since
-//!   the last sync. Sectors reach the disk in any order, even those of one write.
+//! - A 512-byte sector is written atomically. After the cut, it has the contents that it had at
+//!   some time since the last sync. Sectors reach the disk in any order, even the sectors of a
+//!   single write.
 //! - A file's new length may survive without the new bytes, which then read as zeros.
-//! - Creating or removing a name is durable only after an `fsync` of its directory. A rename is
+//! - Creating or removing a file is durable only after an `fsync` of its directory. A rename is
 //!   atomic.
 
 use std::{
@@ -30,7 +31,7 @@ pub enum Names {
     Lost,
     /// All survive.
     Kept,
-    /// In each directory, a random number of the earliest changes survives.
+    /// In each directory, the first N changes survive, for a random N.
     Prefix,
     /// A random subset survives.
     Some,
@@ -45,11 +46,12 @@ pub enum Writes {
     Kept,
     /// Only one random write survives.
     One,
-    /// All but one random write survive.
+    /// All writes survive except for one, which is chosen at random.
     AllButOne,
-    /// The writes up to a random one survive, and that last write lacks some sectors.
+    /// The writes survive up to a randomly chosen write, of which some sectors are lost.
     Torn,
-    /// Each sector independently has its contents from some moment since the last sync.
+    /// Each sector, independently of the others, has the contents that it had at some time since
+    /// the last sync.
     Sectors,
 }
 
@@ -123,8 +125,8 @@ pub struct Disk<'a> {
     ops: &'a [Op],
     at: usize,
     durable: Tree,
-    /// Each file's unsynced changes, in order. Each has a number that orders it among the changes
-    /// of all files.
+    /// Each file's unsynced changes, in order. Each change has a sequence number, which counts the
+    /// changes of all files together.
     changes: HashMap<Node, Vec<(usize, Change)>>,
     names: HashMap<Node, Vec<NameChange>>,
 }
@@ -317,8 +319,8 @@ impl Chosen {
         }
     }
 
-    /// Applies a run of writes with no truncation between them. Each sector gets the writes up to
-    /// some moment.
+    /// Applies consecutive writes that have no truncation between them. Each sector receives its
+    /// writes up to some point in time, and loses the later ones.
     fn apply_writes(&self, file: &mut Vec<u8>, writes: &[(usize, u64, &Bytes)], rng: &mut SmallRng) {
         // Group the writes by sector. A sector gets all its writes up to the last one that
         // survives.

@@ -1,11 +1,13 @@
-//! Replaces libc's functions that change files. Each replacement calls the real function, and
-//! records the change if it is below the recorded directory. Syncs of recorded files are only
-//! recorded.
+//! Replaces the libc functions that change files. Each replacement calls the real function, and
+//! records the change if the file is below the recorded directory. The exception is a sync of a
+//! recorded file, which is recorded but not performed.
 //!
 //! A program's own symbols take precedence over those of a shared library, so the standard library
-//! and sled call these functions. Each finds the real one with `dlsym`. `open` and similar
-//! functions are variadic in C. On all machines that Ringfence runs on, their third argument is
-//! passed in the same register whether it is given or not, so it is always forwarded.
+//! and sled call these replacements. Each replacement finds the real function with `dlsym`.
+//!
+//! In C, `open` and similar functions are variadic: their third argument is optional. The
+//! replacements always forward it. That is harmless on all machines that Ringfence runs on, because
+//! the argument has a fixed register there, whether or not the caller set it.
 //!
 //! To check that no call is missed, each trial replays the whole recording, and compares the result
 //! with the real files.
@@ -257,8 +259,8 @@ macro_rules! cuts {
 
 cuts!(ftruncate c"ftruncate", ftruncate64 c"ftruncate64");
 
-/// Records a sync of a recorded file, without performing it: the model only needs to know that it
-/// was requested. Other files are really synced.
+/// Records a sync of a recorded file, without performing it: the model only needs to know that the
+/// sync was requested. Files outside the recording are really synced.
 fn sync(file: c_int, call: impl FnOnce() -> c_int, op: impl FnOnce(Node) -> Op) -> c_int {
     if let Some(mut live) = recorded()
         && let Some(live) = live.as_mut()

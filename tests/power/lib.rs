@@ -1,15 +1,21 @@
-//! Simulates power cuts under the real log on sled and the real snapshot files.
+//! Simulates power cuts while the real code for the log (on sled) and for snapshot files runs.
 //!
 //! Killing a process can't show what a power cut does, because the kernel keeps unsynced writes. So
-//! this crate [records](recording) every call that changes a file while the server's own disk code
-//! runs. For many moments, it then builds the [images](image) that a disk could hold after a power
-//! cut. It opens each with the same code, and compares it with what was [acknowledged](promise) by
-//! then. Some images [run on](work), and are cut a second time. The use of a disk from opening to
-//! closing is a *life*, and all lives and cuts from one seed are a [trial]. [Restores](restoring)
-//! and [upgrades](upgrading) are tested in the same way, and `ringfenced check` must [agree with
-//! the server](checked).
+//! the test works like this:
 //!
-//! To show that the test can find a loss, `cuts.rs` breaks the disk code's rules one at a time.
+//! 1. It runs the server's own disk code, and [records](recording) every call that changes a file.
+//! 2. For many points in that recording, it builds the [images](image) that a disk could hold after
+//!    a power cut at that point.
+//! 3. It opens each image with the same disk code, and compares the contents with what had been
+//!    [acknowledged](promise) before the cut.
+//! 4. On some images it [continues the workload](work), and cuts the power a second time.
+//!
+//! A *life* is one use of a disk, from opening it to closing it. A [trial] consists of all lives
+//! and cuts that one seed generates. [Restores](restoring) and [upgrades](upgrading) are tested in
+//! the same way, and `ringfenced check` must [agree with the server](checked).
+//!
+//! To show that the test can find a loss, `cuts.rs` breaks the disk code's durability rules one at
+//! a time.
 //!
 //! `interpose` replaces libc's functions, and is this crate's only file with `unsafe` code.
 #![cfg(not(madsim))]

@@ -61,8 +61,8 @@ pub struct Found {
     pub entries: Vec<(u64, Entry)>,
     /// The term of the vote.
     pub vote: Option<u64>,
-    /// The last index of the newest intact snapshot, and whether its contents match those written
-    /// for that index.
+    /// The last index of the newest intact snapshot, and whether its contents match what the
+    /// workload wrote for that index.
     pub snapshot: Option<(u64, bool)>,
 }
 
@@ -101,7 +101,7 @@ impl Promise {
     }
 
     /// Treats the state found in an image as acknowledged. A restarted member reports that state to
-    /// the others, so it must survive the next power cut.
+    /// the other members, so the state must survive the next power cut.
     pub fn from_found(found: &Found) -> Self {
         Self {
             purged: found.purged,
@@ -114,7 +114,7 @@ impl Promise {
 
     /// Checks that an image holds the acknowledged state. `doing` is the step that the power cut
     /// interrupted, which may have taken effect fully, partly or not at all. `torn` says that the
-    /// newest snapshot was damaged on purpose, so the previous one must be used.
+    /// newest snapshot was damaged on purpose, so recovery must use the previous snapshot.
     ///
     /// # Errors
     /// A sentence that describes the violation.

@@ -1,8 +1,8 @@
 //! Records the system calls that change files below one directory, in order.
 //!
-//! Files and directories are identified by numbers, like inodes, so a rename only moves a number. A
-//! process can run only one recording at a time. Syncs below the directory are recorded but not
-//! performed, because the power cut happens only in the model.
+//! Files and directories are identified by numbers, like inodes, so a file keeps its number when it
+//! is renamed. A process can run only one recording at a time. Syncs below the directory are
+//! recorded but not performed, because the power cut happens only in the model.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -100,7 +100,8 @@ pub enum Note {
 /// A tree of files at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Tree {
-    /// Each directory's entries by name: the file or directory, and whether it is a directory.
+    /// The entries of each directory, by name. Each entry holds the number of a file or directory,
+    /// and whether it is a directory.
     pub directories: HashMap<Node, BTreeMap<OsString, (Node, bool)>>,
     /// Each file's contents.
     pub files: HashMap<Node, Vec<u8>>,
@@ -199,7 +200,8 @@ fn live() -> MutexGuard<'static, Option<Live>> {
 }
 
 impl Recording {
-    /// Starts recording the changes below this directory. Waits until another recording has ended.
+    /// Starts recording the changes below this directory. If another recording is running, waits
+    /// until it has ended.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -253,8 +255,8 @@ pub(crate) struct Place {
     pub(crate) node: Option<(Node, bool)>,
 }
 
-/// Locks the running recording; `None` if there is none. Hold the lock for a whole call, so that
-/// operations are recorded in the order in which they happen.
+/// Locks the running recording; `None` if there is none. Hold the lock for the whole libc call, so
+/// that operations are recorded in the order in which they happen.
 pub(crate) fn recorded() -> Option<MutexGuard<'static, Option<Live>>> {
     if !ACTIVE.load(Ordering::SeqCst) {
         return None;
@@ -263,8 +265,8 @@ pub(crate) fn recorded() -> Option<MutexGuard<'static, Option<Live>>> {
 }
 
 impl Live {
-    /// Resolves a path, which may be relative to the descriptor `directory`. Returns `None` if it
-    /// lies outside the recorded tree.
+    /// Resolves a path, which may be relative to the descriptor `directory`. Returns `None` if the
+    /// path is outside the recorded tree.
     pub(crate) fn place(&self, directory: Option<i32>, path: &OsStr) -> Option<Place> {
         let path = Path::new(path);
         let (mut node, rest) = match directory.and_then(|directory| self.open.get(&directory)) {

@@ -1,8 +1,10 @@
-//! Cuts the power during a restore, or during the first start after it.
+//! Cuts the power during a restore, or during the first start after it. What a server must find
+//! depends on the time of the cut:
 //!
-//! Until the restore's marker file is durable, nothing else is written, so the disk looks
-//! unchanged. After that, a server must refuse to start, and report an interrupted restore. Once
-//! the restore has reported success, a server must find the whole backup.
+//! - Before the restore's marker file is durable, the disk must look unchanged, because the restore
+//!   writes nothing else until then.
+//! - After that, the server must refuse to start, and report an interrupted restore.
+//! - Once the restore has reported success, the server must find the whole backup.
 
 use std::{
     fs,
@@ -65,7 +67,7 @@ enum Found {
 }
 
 /// Restores a backup and opens the result as a server does. Tests `cuts` power cuts at random
-/// moments of that.
+/// points during those two steps.
 ///
 /// # Errors
 /// If the restore itself fails, before any power is cut.
@@ -141,7 +143,8 @@ async fn restored(root: &Path, backup: &Path, before: Before) -> Result<Record> 
 
 /// The positions in the recording at which the acceptable outcomes change.
 struct Moments {
-    /// The first operation that does more than create and sync the directory and its marker.
+    /// The position of the first operation that goes beyond creating and syncing the directory and
+    /// the restore's marker file.
     marked: usize,
     /// The position at which the restore reported success.
     done: usize,

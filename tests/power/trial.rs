@@ -1,5 +1,6 @@
-//! Runs a trial. It records one *life* of a disk (opening it, and a workload generated from a
-//! seed), builds images that power cuts during that life could leave, and checks each image.
+//! Runs a trial. A trial records one *life* of a disk, in which the disk is opened and runs a
+//! workload that is generated from a seed. It then builds images that power cuts during that life
+//! could leave, and checks each image.
 
 use std::{
     cell::RefCell,
@@ -38,16 +39,16 @@ pub struct Plan {
     pub load: Load,
     /// Start with an empty database that has the small segments of former versions.
     pub small_segments: bool,
-    /// The number of power cuts in the first life. One in four leads to a second life, with three
-    /// more images.
+    /// The number of power cuts in the first life. Every fourth cut leads to a second life, in
+    /// which three more cuts are tried.
     pub cuts: usize,
     /// Try only the cut with this number.
     pub only: Option<usize>,
 }
 
 impl Plan {
-    /// The plan of a seed. Seeds take the four loads in turn, and change the segment size after
-    /// each such round.
+    /// Derives the plan from a seed. Consecutive seeds cycle through the four loads, and the
+    /// segment size alternates every four seeds.
     pub fn new(seed: u64, cuts: usize, only: Option<usize>) -> Self {
         let load = [Load::Mixed, Load::Bulk, Load::Large, Load::Small][(seed % 4) as usize];
         Self { seed, load, small_segments: seed / 4 % 2 == 1, cuts, only }
@@ -120,8 +121,8 @@ pub fn run(plan: Plan) -> Result<Outcome> {
     let mut outcome = Outcome::default();
     for (at, number) in chosen.into_iter().filter(|(_, number)| plan.only.is_none_or(|only| only == *number)) {
         let mut rng = generator(plan.seed, number);
-        // Repeat the draw that chose this cut's position, so that the image gets the random numbers
-        // after it.
+        // Repeat the random draw that chose this cut's position, so that the image is built from
+        // the random numbers that follow that draw.
         cuts.draw(&mut rng);
         disk.advance(at);
         let (begun, done) = cuts.notes(at);
@@ -137,7 +138,8 @@ pub(crate) fn generator(seed: u64, number: usize) -> SmallRng {
     SmallRng::seed_from_u64(seed << 20 ^ number as u64 ^ 0x5eed)
 }
 
-/// A directory in memory if possible, because no real power is cut.
+/// Creates a temporary directory, in memory if possible. No real disk is needed, because the power
+/// cuts are only simulated.
 pub(crate) fn scratch() -> Result<tempfile::TempDir> {
     let memory = Path::new("/dev/shm");
     Ok(if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() }?)
@@ -148,7 +150,8 @@ thread_local! {
     static IN_TRIAL: RefCell<bool> = const { RefCell::new(false) };
 }
 
-/// Turns panics on a broken image into findings, instead of printing them.
+/// Silences the messages of panics that a broken image causes. The trial reports those panics as
+/// failures instead.
 pub(crate) fn keep_quiet_in_trials() {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {
@@ -192,7 +195,8 @@ async fn first_life(root: &Path, plan: Plan) -> Result<(Record, Life)> {
 
 /// The positions in a recording from which power cuts are chosen.
 pub(crate) struct Cuts {
-    /// The syncs while the disk is being opened, and the end of the opening.
+    /// The positions of the syncs that happen while the disk is being opened, and the position at
+    /// which the opening ends.
     opening: Vec<usize>,
     begun: Vec<usize>,
     done: Vec<usize>,
@@ -213,8 +217,10 @@ impl Cuts {
         Self { opening, begun: places(Note::Begun), done, ops: record.ops.len() }
     }
 
-    /// Draws a cut: during the open, right after an acknowledgement, within a step, or anywhere.
-    /// Each kind has a fixed share, because a large step may take few operations, and an open many.
+    /// Picks a random position for a cut: while the disk is being opened, right after an
+    /// acknowledgement, within a step, or anywhere. Each of these kinds has a fixed probability. A
+    /// uniform choice would be skewed, because a large step may take few operations, while opening
+    /// takes many.
     pub(crate) fn draw(&self, rng: &mut SmallRng) -> usize {
         match rng.random_range(0..10) {
             0..2 => {
@@ -237,8 +243,8 @@ impl Cuts {
     }
 }
 
-/// The moment after sled has created its snapshot's file, and before it writes to it. A random cut
-/// seldom hits that moment.
+/// Returns the position at which sled has created the file for its own snapshot, but not yet
+/// written to it. A random cut seldom hits that position.
 fn half_written_snapshot(record: &Record) -> Option<usize> {
     let is_it = |op: &Op| matches!(op, Op::Made { name, .. } if name.to_string_lossy().ends_with(".generating"));
     record.ops.iter().position(is_it).map(|at| at + 1)
@@ -273,8 +279,8 @@ impl Trial {
         Loss::of(self.plan, self.number, place, second, what)
     }
 
-    /// Writes the image for a cut. Returns its kind, and whether the newest snapshot was damaged on
-    /// purpose.
+    /// Writes the image for a cut. Returns the image's kind, and whether the newest snapshot was
+    /// damaged on purpose.
     fn make(&self, cut: &Cut<'_>, may_tear: bool, rng: &mut SmallRng) -> Result<(Kind, bool)> {
         let kind = Kind::draw(rng);
         let mut tree = cut.disk.image(kind, rng);
@@ -321,8 +327,9 @@ impl Trial {
             let mut disk = Disk::new(&record);
             disk.advance(at);
             let (begun, done) = cuts.notes(at);
-            // If the second cut comes before the open has finished, nobody has seen the first cut's
-            // image yet. So the expectations of the first cut still apply.
+            // If the second cut comes before the disk has been fully opened, nothing has read the
+            // first cut's image yet, so nothing new was acknowledged. The expectations for the
+            // first cut then still apply.
             let (promise, doing) = if done == 0 { (cut.promise.clone(), cut.doing) } else { life.at(begun, done) };
             let second = Cut { disk: &disk, at, of: record.ops.len(), promise, doing };
             let checked = self.make(&second, false, rng).map_err(|error| error.to_string()).and_then(|(kind, _)| {
@@ -395,7 +402,7 @@ fn tear_snapshot(tree: &mut Tree, rng: &mut SmallRng) -> bool {
 }
 
 /// Runs a trial like [`run`], but counts a failure of the workload as a loss, because a broken rule
-/// may cause one.
+/// may make the workload fail.
 ///
 /// # Errors
 /// Only if [`run`] finds that the recording missed a system call.

@@ -1,5 +1,5 @@
-//! Cuts the power while a former version's `log.tail` moves into the database. Every image must
-//! hold the whole log, also if the start after the cut is cut again.
+//! Cuts the power during the upgrade that moves an older version's `log.tail` into the database.
+//! Every image must hold the whole log, even if the power is cut again during the next start.
 
 use std::{fs, path::Path};
 
@@ -21,7 +21,7 @@ const SECOND_EVERY: usize = 4;
 /// Opens the log in `root/data` as a server does, and returns its contents.
 ///
 /// # Errors
-/// If the log is refused, or its tail stays.
+/// If the log is refused, or `log.tail` isn't removed.
 pub fn start(root: &Path) -> Result<Contents> {
     let engine = DiskEngine::open(&root.join("data/log"))?;
     engine.remove_tail()?;
@@ -33,7 +33,8 @@ pub fn start(root: &Path) -> Result<Contents> {
 }
 
 /// Upgrades a directory, and tests `cuts` power cuts at random moments of the upgrade. Of every
-/// five seeds, the first three use the released directories, and the others generate one.
+/// five seeds, the first three use the data directories of released versions, and the other two
+/// generate a directory.
 ///
 /// # Errors
 /// If the upgrade itself fails, before any power is cut.
@@ -44,7 +45,7 @@ pub fn run(seed: u64, cuts: usize, only: Option<usize>) -> Result<Outcome> {
     let commit = RELEASED.get(usize::try_from(seed % 5)?);
     let expected = match commit {
         // Take the expected contents from an upgrade without a power cut. The end-to-end tests
-        // compare those with what the release itself returned.
+        // compare those contents with what the release itself returned.
         Some(commit) => {
             former::released(commit, &root)?;
             replace(&image, &Tree::read(&root)?)?;
@@ -130,8 +131,8 @@ mod tests {
         assert!(contents != first_tail);
         let tail = fs::read(data.join("log.tail")).unwrap();
         expect(root.path(), &contents).unwrap();
-        // Neither a tail that is already in the database, nor one that was never used, changes the
-        // log.
+        // The log must stay unchanged, both for a tail whose batches are already in the database
+        // and for a tail that was never used.
         for tail in [tail, vec![0; 4096]] {
             fs::write(data.join("log.tail"), tail).unwrap();
             expect(root.path(), &contents).unwrap();
@@ -145,8 +146,8 @@ mod tests {
             ("missing", Vec::clear),
             ("cut short", |tail| tail.truncate(4096)),
             ("batch", |tail| tail.fill(0)),
-            // Damage each of the two segments. One case leaves a gap in the batches, and the other
-            // ends them early.
+            // Damage each of the two segments in turn. One case leaves a gap in the sequence of
+            // batches, and the other cuts the sequence short.
             ("batch", |tail| tail[30] ^= 1),
             ("batch", |tail| tail[(4 << 20) + 30] ^= 1),
         ];

@@ -1,5 +1,5 @@
-//! The workload during which the power is cut. It opens a member's disk, and uses it as raft does.
-//! A seed determines all its choices.
+//! The workload during which the power is cut. It opens a member's disk, and uses the disk as the
+//! raft crate does. A seed determines all of the workload's random choices.
 
 use std::{
     fs::File,
@@ -36,15 +36,16 @@ pub const DATA: &str = "var/ringfence";
 /// The kind of entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Entries of every size, mostly small and a few at a time, mixed with votes, truncations,
-    /// snapshots and purges.
+    /// Entries of every size, most of them small, appended a few at a time. Votes, truncations,
+    /// snapshots and purges are mixed in.
     Mixed,
     /// Batches that fill several segments of the database at once.
     Bulk,
     /// Entries of hundreds of kilobytes each.
     Large,
-    /// Up to hundreds of small entries at a time, as when a follower catches up. With these, the
-    /// write budget (rule 5 in `sled.rs`) allows the most changes between two syncs.
+    /// Up to hundreds of small entries at a time, as when a follower catches up. Small entries let
+    /// the largest number of changes between two syncs fit into the write budget (rule 5 in
+    /// `sled.rs`).
     Small,
 }
 
@@ -264,8 +265,8 @@ impl Worker {
     }
 }
 
-/// Waits until sled's threads have closed the database in this data directory. They may still
-/// shorten its file after the engine was dropped.
+/// Waits until sled's threads have closed the database in this data directory. Those threads may
+/// still shorten the database's file after the engine was dropped.
 ///
 /// # Errors
 /// If the database's file can't be opened.
@@ -278,7 +279,7 @@ pub fn wait_for_close(data: &Path) -> Result<()> {
 pub struct Life {
     /// The acknowledged state at the start of the run.
     pub before: Promise,
-    /// The steps. Markers in the recording show where each begins and ends.
+    /// The steps. Markers in the recording show where each step begins and ends.
     pub steps: Vec<Step>,
 }
 
@@ -293,8 +294,8 @@ impl Life {
         (promise, (begun > done).then(|| &self.steps[done]))
     }
 
-    /// Opens the disk below `root` with [`Worker::open`], and runs the workload on it. `check`
-    /// first receives the disk's initial contents.
+    /// Opens the disk below `root` with [`Worker::open`], and runs the workload on it. Before the
+    /// workload starts, `check` is called with the disk's initial contents.
     ///
     /// # Errors
     /// Any error from the disk or from `check`.

@@ -1,10 +1,14 @@
-//! A library that torture preloads into a server, to replace libc's syncs and wall clock. It can
-//! delay or fail syncs, and shift the clock. An environment variable names its control file.
-//! Without that file, it changes nothing.
+//! A library that the torture test preloads into a server, to replace libc's sync and wall clock
+//! functions. The library can delay or fail syncs, and shift the clock. An environment variable
+//! names a control file. Without that file, the library changes nothing.
 //!
-//! The file holds three little-endian 64-bit numbers: the extra microseconds of each sync; 1 if
-//! syncs fail, otherwise 0; and the milliseconds by which the wall clock is ahead. Each call reads
-//! the file, so a change applies at once.
+//! The control file holds three little-endian 64-bit numbers:
+//!
+//! 1. the delay to add to each sync, in microseconds;
+//! 2. 1 if syncs should fail, otherwise 0;
+//! 3. how far the wall clock is ahead, in milliseconds.
+//!
+//! Each replaced function reads the file on every call, so a change applies at once.
 
 #![allow(unsafe_code, reason = "there is no safe way to replace libc's functions and make system calls")]
 
@@ -28,13 +32,14 @@ struct Wanted {
     ahead_ms: i64,
 }
 
-/// Reads the control file. It must not allocate, because the allocator may be the caller.
+/// Reads the control file. This function must not allocate, because the allocator itself may be
+/// calling it through `clock_gettime`.
 fn wanted() -> Wanted {
     static FILE: AtomicI32 = AtomicI32::new(NOT_OPENED);
     let mut file = FILE.load(Ordering::Relaxed);
     if file == NOT_OPENED {
-        // SAFETY: the variable's value is a C string, if there is one, and nobody in this program
-        // changes variables.
+        // SAFETY: if the environment variable is set, its value is a C string, and nothing in this
+        // program changes the environment.
         file = unsafe {
             let name = libc::getenv(VARIABLE.as_ptr());
             if name.is_null() { -1 } else { libc::open(name, libc::O_RDONLY | libc::O_CLOEXEC) }
@@ -84,10 +89,10 @@ pub extern "C" fn fdatasync(file: c_int) -> c_int {
     sync(libc::SYS_fdatasync, file)
 }
 
-/// Like libc's, but shifts the wall clock as the control file says.
+/// Replaces libc's `clock_gettime`, and shifts the wall clock as the control file says.
 ///
 /// # Safety
-/// As for libc's: `time` must be null or point to a writable `timespec`.
+/// As for libc's function, `time` must be null or point to a writable `timespec`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
     // SAFETY: the caller guarantees valid arguments.

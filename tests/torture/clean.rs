@@ -8,7 +8,8 @@ use rustix::process::Signal;
 
 use crate::{disks, net};
 
-/// Kills a run's processes, unmounts its disks, and removes its networks. Its directory stays.
+/// Kills a run's processes, unmounts its disks, and removes its networks. The run's directory is
+/// kept.
 pub fn clean(name: &str, directory: &Path) {
     for file in pid_files(directory) {
         if let Some(process) = Process::load(&file) {

@@ -28,12 +28,12 @@ use ringfence_torture::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The largest cluster that the simulation's schedules draw.
+/// The largest number of servers that the simulation's schedules use.
 const SERVERS_MAX: u8 = 5;
 const CLIENTS_MAX: u8 = 16;
-/// The approximate time that a round needs in addition to its phase with faults.
+/// The approximate time that a round needs in addition to its fault phase.
 const ROUND_OVERHEAD: Duration = Duration::from_secs(30);
-/// The shortest phase with faults that is worth running, in seconds.
+/// The shortest fault phase that is worth running, in seconds.
 const SECONDS_MIN: u64 = 15;
 /// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
@@ -120,7 +120,7 @@ fn clean_up(name: &str) {
     }
 }
 
-/// Cleans up after the named run when it is dropped.
+/// Cleans up after the named run when this guard is dropped.
 struct CleanupGuard(String);
 
 impl Drop for CleanupGuard {

@@ -1,5 +1,5 @@
 //! Controls the library that is preloaded into each server (`tests/torture-shim`), to delay or fail
-//! its syncs and to shift its wall clock.
+//! the server's syncs and to shift the server's wall clock.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 /// The environment variable that gives the library the control file's path.
 pub const VARIABLE: &str = "TORTURE_CONTROL";
-/// The library's file name. It lies in the same directory as this program.
+/// The library's file name. The library is in the same directory as this program.
 const LIBRARY: &str = "libringfence_torture_shim.so";
 
 /// The faults of one server's disk and clock.
@@ -19,7 +19,7 @@ const LIBRARY: &str = "libringfence_torture_shim.so";
 pub struct Wanted {
     /// The extra time of each sync, in microseconds.
     pub delay_us: i64,
-    /// Syncs fail.
+    /// Whether syncs fail.
     pub fails: bool,
     /// The milliseconds by which the wall clock is ahead.
     pub ahead_ms: i64,

@@ -1,4 +1,5 @@
-//! Servers' disks: small file systems of their own, which can be filled to the last byte.
+//! The servers' disks. Each can be a small, separate file system, which a fault can fill to the
+//! last byte.
 
 use std::{
     fs::{self, File},
@@ -15,7 +16,7 @@ use crate::net::run;
 const SIZE_MIB: u64 = 96;
 /// The servers' disk reserve. With the default reserve, these small disks would count as full.
 pub const RESERVE_BYTES: u64 = 8 << 20;
-/// The file that fills a disk. It lies beside the server's files, and the server ignores it.
+/// The file that fills a disk. It is stored beside the server's files, and the server ignores it.
 const BALLAST: &str = "ballast";
 
 /// The kind of file system.
@@ -111,7 +112,8 @@ fn allocate(file: &File) -> Result<u64> {
     let free = stats.f_bavail * stats.f_frsize;
     match rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, free.max(1)) {
         Ok(()) => Ok(free),
-        // The server took some space meanwhile, or the file system needs some for metadata.
+        // The server has used some of the space meanwhile, or the file system needs some space for
+        // metadata.
         Err(Errno::NOSPC) => Ok(0),
         Err(error) => Err(error).context("fill a disk"),
     }

@@ -22,7 +22,7 @@ pub struct Means {
     pub library: bool,
 }
 
-/// Whether this fault can be injected with these means, at its scheduled moment.
+/// Whether this fault can be injected at its scheduled time, with the facilities in `means`.
 #[must_use]
 pub fn can(timed: &Timed, means: Means) -> bool {
     let kind = timed.fault.kind();

@@ -1,5 +1,5 @@
-//! The environment of the workload: server processes, client machines, and what the watcher has
-//! seen of the servers.
+//! The environment in which the workload runs: the server processes, the client machines, and what
+//! the watcher has observed about the servers.
 
 use std::{
     collections::BTreeMap,
@@ -66,7 +66,7 @@ impl Field {
         servers.chain(self.clients.keys().copied().map(Machine::Client)).collect()
     }
 
-    /// Stops all client machines and the watcher's, with their tasks.
+    /// Stops all client machines and the watcher's machine, and ends their tasks.
     pub fn end(&self) {
         self.clients.values().chain([&self.watcher]).for_each(machines::Machine::end);
     }

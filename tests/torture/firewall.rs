@@ -1,5 +1,5 @@
-//! The servers' firewalls, which cut links in one direction and drop random packets. The kernel
-//! counts the dropped packets, which shows that a cut had an effect.
+//! The servers' firewalls, which can cut a link in one direction and drop packets at random. The
+//! kernel counts the dropped packets, and that count proves that a cut had an effect.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,8 +20,8 @@ use crate::net::{self, Host, Net};
 pub struct Wanted {
     /// Links that are cut.
     pub cut: BTreeSet<Link>,
-    /// The senders whose packets are dropped at random, each with its loss rate in thousandths.
-    /// Several entries apply together.
+    /// The senders whose packets are dropped at random, each with its loss rate in thousandths. If
+    /// several entries match a packet, all of them apply.
     pub lost: Vec<(Of, u32)>,
 }
 
@@ -61,7 +61,7 @@ pub struct Firewall {
 struct Inner {
     /// Each server's current rules.
     rules: BTreeMap<u64, String>,
-    /// The packets that earlier rules dropped before they were replaced.
+    /// The packets that were dropped by earlier rules, which have since been replaced.
     before: Dropped,
 }
 
@@ -83,7 +83,7 @@ impl Firewall {
             if inner.rules.get(id) == Some(&rules) {
                 continue;
             }
-            // Replacing the rules resets their counters, so save those first.
+            // Replacing the rules resets their counters, so save the counters first.
             if inner.rules.contains_key(id) {
                 let counted = self.counted(*id).await?;
                 add(&mut inner.before, counted);
@@ -122,8 +122,8 @@ impl Firewall {
     }
 }
 
-/// The rules for one server. A link is cut at the receiving server, or at the sender if the
-/// receiver is a client.
+/// Builds the firewall rules for one server. A link is cut in the receiving server's firewall. If
+/// the receiver is a client, the link is cut in the sender's firewall instead.
 fn rules(id: u64, wanted: &Wanted) -> String {
     let own = Machine::Server(id);
     let mut rules = String::new();

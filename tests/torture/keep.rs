@@ -1,5 +1,5 @@
-//! Saves a round's evidence: the history, the faults, the servers' logs and settings, and a page
-//! with the time line.
+//! Saves a round's evidence: the history, the faults, the servers' logs and settings, and a web
+//! page with the timeline.
 
 use std::{
     fs::{self, File},

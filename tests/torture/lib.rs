@@ -1,25 +1,25 @@
 //! Runs real servers in private networks and on private disks, and injects faults.
 //!
-//! It covers what the simulation can't: threads, sockets, HTTP/2, sled, signals and full file
-//! systems. The workload, fault schedules, checkers and reports are the
-//! [simulation's](ringfence_simulation). This crate injects the faults into processes, and
-//! reconstructs the log from outside, since a real replica doesn't report each entry.
+//! This test covers what the simulation can't: threads, sockets, HTTP/2, sled, signals and full
+//! file systems. The workload, fault schedules, checkers and reports come from the
+//! [simulation](ringfence_simulation). This crate injects the faults into processes. It also
+//! reconstructs the log from what clients can observe, since a real replica doesn't report each
+//! entry that it applies.
 //!
 //! Read in this order:
 //!
-//! - [`plan`]: a seed's schedule, reduced to the faults that are possible here.
-//! - [`round`]: a cluster from its first start to the verdict.
-//! - [`servers`], [`machines`]: processes, and the machines on which clients work.
-//! - [`net`], [`firewall`], [`disks`], [`control`]: networks, cuts and losses, small file systems,
-//!   slow and failing syncs, wall clocks.
-//! - [`faults`], [`target`]: which faults are possible, and how they are injected.
-//! - [`watcher`], [`scroll`]: observe the servers from outside, so that the simulation's code can
-//!   reconstruct the log.
-//! - [`field`]: presents all of that to the workload.
-//! - [`keep`], [`clean`]: save the evidence, and remove the rest.
+//! - [`plan`] turns a seed into a schedule, and keeps only the faults that are possible here.
+//! - [`round`] runs one cluster, from its first start to the checkers' verdict.
+//! - [`servers`] manages the server processes, and [`machines`] the threads on which clients run.
+//! - [`net`] creates the networks, and [`firewall`] cuts links and drops packets.
+//! - [`disks`] creates small file systems, and [`control`] delays or fails syncs and shifts clocks.
+//! - [`faults`] decides which faults are possible, and [`target`] injects them.
+//! - [`watcher`] polls the servers, and [`scroll`] watches their keys to reconstruct the log.
+//! - [`field`] bundles the servers, clients and watcher for the workload.
+//! - [`keep`] saves a round's evidence, and [`clean`] removes everything else.
 //!
-//! Nothing here is deterministic. A seed always has the same faults and work, but their timing
-//! differs.
+//! Runs aren't deterministic. A seed always yields the same faults and work, but their timing
+//! varies.
 #![cfg(not(madsim))]
 
 pub mod clean;

@@ -1,5 +1,5 @@
-//! Client machines. Each is a thread that runs all tasks of one client, in its own network if the
-//! run has networks.
+//! Simulated client machines. Each machine is a thread that runs all tasks of one client. If the
+//! run uses private networks, each machine has its own network namespace.
 
 use std::{
     fs::File,
@@ -19,7 +19,7 @@ use tokio::{
 
 /// How long a machine's tasks may take to end.
 const END_MAX: Duration = Duration::from_secs(2);
-/// The longest freeze, in case nothing ever thaws the machine.
+/// A frozen machine continues after this long, even if nothing thaws it.
 const FROZEN_MAX: Duration = Duration::from_secs(120);
 
 /// A machine, which runs until it is ended or dropped.
@@ -44,7 +44,8 @@ struct Freezer {
 }
 
 impl Machine {
-    /// Starts a machine in the network namespace at `network`, or else in the caller's.
+    /// Starts a machine in the network namespace at `network`, or in the caller's namespace if
+    /// `network` is `None`.
     ///
     /// # Errors
     /// If the namespace doesn't exist, or the thread can't be started.
@@ -78,7 +79,7 @@ impl Machine {
         &self.handle
     }
 
-    /// Blocks all of the machine's tasks. Returns false if it was already frozen.
+    /// Blocks all of the machine's tasks. Returns false if the machine was already frozen.
     pub fn freeze(&self) -> bool {
         let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), true);
         if !before {
@@ -88,22 +89,24 @@ impl Machine {
         !before
     }
 
-    /// Lets the machine's tasks continue. Returns whether it was frozen.
+    /// Lets the machine's tasks continue. Returns whether the machine was frozen.
     pub fn thaw(&self) -> bool {
         let before = std::mem::replace(&mut *self.freezer.frozen.lock().unwrap_or_else(PoisonError::into_inner), false);
         self.freezer.thawed.notify_all();
         before
     }
 
-    /// Ends all of its tasks, and the machine.
+    /// Stops the machine, and ends all its tasks.
     pub fn end(&self) {
         self.thaw();
         let Some(running) = self.running.lock().unwrap_or_else(PoisonError::into_inner).take() else { return };
         // Ignore a send error: the machine's thread may have ended already.
         let _ = running.end.send(());
-        // One of the machine's own tasks may drop it last, and a thread can't join itself.
+        // The last reference to the machine may be dropped by one of the machine's own tasks. Skip
+        // the join in that case, because a thread can't join itself.
         if running.thread.thread().id() != thread::current().id() {
-            // Joining fails only after a panic, which is already printed.
+            // Joining fails only if the thread has panicked, and the panic's message has already
+            // been printed.
             drop(running.thread.join());
         }
     }

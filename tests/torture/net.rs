@@ -1,5 +1,5 @@
-//! Private networks: a namespace for each machine, all on one bridge, which has a namespace too.
-//! The host's network is never touched.
+//! Private networks. Each machine has its own network namespace, and all machines are connected to
+//! one bridge, which is in a further namespace. The host's network is never touched.
 
 use std::{
     io::Write,
@@ -31,7 +31,7 @@ pub enum Host {
     Watcher,
 }
 
-/// The networks of a run. They stay until [`remove`].
+/// The networks of a run. They exist until [`remove`] is called.
 #[derive(Clone, Debug)]
 pub struct Net {
     run: String,
@@ -50,10 +50,10 @@ pub fn why_not() -> Option<String> {
     missing.map(|(program, _)| format!("no {program}"))
 }
 
-/// Runs a program to its end.
+/// Runs a program until it exits.
 ///
 /// # Errors
-/// If it can't be started or fails. The error has its output.
+/// If the program can't be started, or fails. The error includes the program's output.
 pub fn run(words: &[&str], input: &str) -> Result<String> {
     let [program, arguments @ ..] = words else { bail!("no program") };
     let mut child = Command::new(program)
@@ -166,7 +166,7 @@ pub fn machine_at(address: Ipv4Addr) -> Option<Machine> {
     }
 }
 
-/// The processes in this run's networks, all of which the run has started.
+/// The processes in this run's networks. The run itself has started all of these processes.
 #[must_use]
 pub fn processes(name: &str) -> Vec<u32> {
     let pids = |namespace: &String| run(&["ip", "netns", "pids", namespace], "").unwrap_or_default();

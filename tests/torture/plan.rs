@@ -4,15 +4,16 @@ use ringfence_simulation::schedule::{Profile, Schedule};
 
 use crate::faults::{Means, can};
 
-/// The profiles that the seeds use in turn.
+/// The fault profiles. Consecutive seeds cycle through them.
 const PROFILES: [Profile; 5] = [Profile::Storm, Profile::Network, Profile::Default, Profile::Disk, Profile::Five];
 /// The lowest `snapshot_entries` that the servers accept.
 const SNAPSHOT_ENTRIES_MIN: u64 = 100;
-/// The factor for Raft's timeouts. A real leader on a shared machine is silent for longer than a
-/// simulated one.
+/// Raft's timeouts are multiplied by this factor, because a real leader on a shared machine can be
+/// silent for longer than a simulated leader.
 const SLOWER: u64 = 2;
 
-/// Draws a seed's schedule, and keeps the faults that are possible with these means.
+/// Generates a seed's schedule, and keeps only the faults that are possible with the facilities in
+/// `means`.
 #[must_use]
 pub fn schedule(seed: u64, seconds: u32, servers: Option<u8>, means: Means) -> Schedule {
     let place = usize::try_from(seed % PROFILES.len() as u64).unwrap_or_default();

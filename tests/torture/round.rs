@@ -1,6 +1,9 @@
-//! One round, in the same phases as a simulated run. Clients work under a seed's faults. Then a
-//! majority is healed, and must serve every operation. Then the rest is healed, and must reach the
-//! same state.
+//! Runs one round, which has the same phases as a simulated run:
+//!
+//! 1. Clients work while the seed's faults are injected.
+//! 2. The faults are lifted from a majority of the servers, which must then serve every kind of
+//!    operation.
+//! 3. The remaining faults are lifted, and all servers must reach the same state.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,10 +41,10 @@ use crate::{
 
 /// The timeout for a new cluster's first election.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
-/// After a majority is healed, every kind of operation must succeed within this time. It is twice
-/// the simulation's limit, because other programs share this machine.
+/// Once the faults are lifted from a majority of the servers, every kind of operation must succeed
+/// within this time. It is twice the simulation's limit, because other programs share this machine.
 const WORKS_WITHIN: Duration = Duration::from_secs(120);
-/// The timeout for all servers to reach the same state after everything is healed.
+/// The timeout for all servers to reach the same state after all faults are lifted.
 const SAME_WITHIN: Duration = Duration::from_secs(120);
 /// The timeout for the log's watchers to receive the last revision.
 const WATCHED_WITHIN: Duration = Duration::from_secs(30);
@@ -102,8 +105,9 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     verdict.broken.extend(wrong);
     verdict.broken.sort_by_key(|broken| broken.at);
     let mut figures = Figures::of(&history, &BTreeMap::new());
-    // Correct two statistics. Status reports were recorded as installed snapshots, which they
-    // aren't. Opened sessions are visible only in the clients' calls.
+    // Correct two statistics. The history records status reports as installed snapshots, although
+    // no snapshot need have been installed. And the number of opened sessions has to be taken from
+    // the clients' calls, since it is visible nowhere else.
     figures.snapshots_installed = 0;
     figures.sessions_opened = figures.operations.get("open session").map_or(0, |endings| endings.ok);
     figures.lives = round.field.servers.lives();
@@ -129,7 +133,8 @@ fn cluster(plan: &Plan, directory: &Path) -> Result<Cluster> {
         .setting("election_timeout_ms_max", number(schedule.election_ms * 2))
         .setting("snapshot_entries", number(schedule.snapshot_entries))
         .setting("keep_entries", number(schedule.keep_entries))
-        // Only the clients compact history, so the checkers know what a watch may miss.
+        // Turn off automatic compaction. Then only the clients compact history, so the checkers
+        // know which events a watch may miss.
         .setting("history_bytes", number(1 << 40))
         .setting("disk_reserve_bytes", number(crate::disks::RESERVE_BYTES));
     for id in 1..=u64::from(schedule.servers) {
@@ -198,7 +203,7 @@ impl Round {
         Ok(Self { target, field, testbed, scroll, watching })
     }
 
-    /// Runs all phases. Returns the history, and the failures that it doesn't show.
+    /// Runs all phases. Returns the history, and the failures that the history doesn't show.
     async fn run_phases(&self, schedule: &Schedule) -> (History, Vec<Broken>) {
         let servers = &self.field.servers;
         // Heal the links that the previous round cut.
@@ -211,8 +216,8 @@ impl Round {
             None => Err("nobody leads".to_owned()),
         })
         .await;
-        // Wait until the cluster has raised its feature level. That must be revision 1, so no
-        // client may write before it.
+        // Wait until the cluster has raised its feature level. That change must get revision 1, so
+        // no client may write earlier.
         self.in_time("a new cluster has its feature level", LEADS_WITHIN, || {
             let newest = |history: &History| history.applied.iter().map(|applied| applied.revision).max();
             match self.testbed.recorder().read(newest) {
@@ -252,8 +257,8 @@ impl Round {
         let told = self.scroll.told();
         let entries = recorder.read(|history| watched_log::entries(&told, &history.calls));
         let known = recorder.read(|history| watched_log::known(history, &self.scroll.heard()));
-        // Add the log only if it is complete. With its end missing, the checkers would report false
-        // failures.
+        // Add the log only if it is complete. If its last entries were missing, the checkers would
+        // report false failures.
         if self.scroll.whole() >= last {
             for (index, entry) in entries {
                 recorder.entry(index, entry);

@@ -1,5 +1,6 @@
-//! Reconstructs the log from watches. A *follower* here is a watch of all keys from the first
-//! revision, one at each server. All followers must receive the same changes.
+//! Reconstructs the log from watches. Each server has one watch of all keys, starting at the first
+//! revision. This file calls such a watch a *follower*; it is unrelated to Raft's followers. All
+//! followers must receive the same changes.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -32,9 +33,9 @@ pub struct Scroll {
 #[derive(Debug)]
 struct Received {
     told: ByRevision,
-    /// The highest revision up to which every revision has reached at least one watch.
+    /// Every revision up to this one has been received by at least one follower.
     whole: u64,
-    /// The times at which the watches learned of revisions.
+    /// The times at which the followers learned of revisions.
     heard: Vec<(Time, u64)>,
     different: Vec<Broken>,
 }
@@ -46,13 +47,14 @@ impl Scroll {
         self.received().told.clone()
     }
 
-    /// Returns the revision up to which every revision has reached at least one watch.
+    /// Returns the highest revision such that it and all earlier revisions have been received by at
+    /// least one follower.
     #[must_use]
     pub fn whole(&self) -> u64 {
         self.received().whole
     }
 
-    /// Returns the times at which the watches learned of revisions.
+    /// Returns the times at which the followers learned of revisions.
     #[must_use]
     pub fn heard(&self) -> Vec<(Time, u64)> {
         self.received().heard.clone()
@@ -82,8 +84,8 @@ impl Received {
         }
     }
 
-    /// Records a revision that a follower received. `before` is the last revision that it had
-    /// received until then.
+    /// Records a revision that a follower received. `before` is the last revision that this
+    /// follower had received before.
     fn revision(&mut self, at: Time, who: u64, before: u64, changes: Vec<Change>) {
         let Some(revision) = changes.first().map(|change| change.version.revision) else { return };
         if revision != before + 1 {
@@ -99,7 +101,7 @@ impl Received {
         self.reached(revision);
     }
 
-    /// Records a progress notice from a follower that had received all up to `before`.
+    /// Records a progress notice from a follower that had received all revisions up to `before`.
     fn progress(&mut self, at: Time, who: u64, before: u64, revision: u64) {
         if revision > before {
             let what = format!("follower {who} received progress to revision {revision}, but no change after {before}");
@@ -108,8 +110,8 @@ impl Received {
     }
 
     fn reached(&mut self, revision: u64) {
-        // Advancing by one skips no revision: followers start at the first revision, and resume
-        // only after a revision that some follower has received.
+        // `whole` grows one revision at a time, and never gets stuck at a gap: followers start at
+        // the first revision, and resume only after a revision that some follower has received.
         if revision == self.whole + 1 {
             self.whole = revision;
         }

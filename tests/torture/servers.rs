@@ -1,5 +1,5 @@
-//! Starts, kills, stops and pauses the server processes, one action at a time for each. Detects
-//! servers that exit by themselves.
+//! Starts, kills, stops and pauses the server processes. Only one such action runs on a server at a
+//! time. Also detects servers that exit by themselves.
 
 use std::{
     collections::BTreeMap,
@@ -40,13 +40,14 @@ struct Inner {
 /// The state of one server.
 #[derive(Debug, Default)]
 struct Life {
-    /// Held by the task that acts on the server.
+    /// A lock that a task holds while it acts on the server.
     turn: Turns<()>,
     /// The number of times that the server was started.
     number: AtomicU32,
     /// Whether the server should be running.
     up: AtomicBool,
-    /// The server's disk was full or failed since its last start, so it may exit by itself.
+    /// Whether the server may exit by itself, because its disk has been full or failing at some
+    /// time since its last start.
     excused: AtomicBool,
 }
 
@@ -92,8 +93,8 @@ impl Servers {
     /// Starts a server if it isn't running and `may` allows it. Returns whether it was started.
     ///
     /// `may` is called under the server's lock, after the previous exit was checked and the
-    /// `excused` flag was cleared. So a concurrent disk fault is either seen by `may`, or excuses
-    /// the new process.
+    /// `excused` flag was cleared. So if a disk fault begins concurrently, either `may` sees the
+    /// fault, or the fault sets `excused` for the new process.
     pub async fn boot(&self, id: u64, may: impl FnOnce() -> bool) -> bool {
         let Some((node, life)) = self.of(id) else { return false };
         let _turn = life.turn.lock().await;
@@ -119,13 +120,14 @@ impl Servers {
         self.end_surely(id, false).await
     }
 
-    /// Stops a server with TERM, and kills it if that fails. Returns whether it was running and not
-    /// paused.
+    /// Stops a server with TERM, and kills it if it doesn't stop. Returns whether the server was
+    /// running and not paused.
     pub async fn stop(&self, id: u64) -> bool {
         self.end_surely(id, true).await
     }
 
-    /// Ends a server in a separate task, so that cancelling the caller can't interrupt it.
+    /// Kills or stops a server in a separate task, so that the action completes even if the caller
+    /// is cancelled.
     async fn end_surely(&self, id: u64, asks: bool) -> bool {
         let servers = self.clone();
         tokio::spawn(async move { servers.end(id, asks).await }).await.unwrap_or(false)
@@ -194,8 +196,8 @@ impl Servers {
         }
     }
 
-    /// If the server has exited by itself, records that. It is a failure unless a disk fault
-    /// excuses it. The caller holds the server's lock.
+    /// If the server has exited by itself, records the exit. The exit counts as a failure unless a
+    /// disk fault excuses it. The caller must hold the server's lock.
     async fn check_exit(&self, id: u64, node: &Node, life: &Life) {
         if !life.up.load(Ordering::Relaxed) || node.condition() != Process::Gone {
             return;
@@ -281,14 +283,14 @@ mod tests {
         assert!(servers.boot(1, || true).await);
         servers.excuse(1);
         gone(&servers).await?;
-        // Two disk faults overlap. The second one ends and tries to restart the server before its
-        // exit was noticed, while the first continues.
+        // Two disk faults overlap. The second fault ends while the first continues, and tries to
+        // restart the server before the server's exit has been noticed.
         assert!(!servers.boot(1, || false).await);
         servers.look().await;
         assert_eq!((servers.notes().len(), servers.wrong()), (1, Vec::new()));
 
-        // The next process had no disk fault, so its exit is a failure, even if it is noticed only
-        // at the following start.
+        // The next process had no disk fault, so its exit is a failure, even if the exit is noticed
+        // only at the following start.
         assert!(servers.boot(1, || true).await);
         gone(&servers).await?;
         assert!(servers.boot(1, || true).await);

@@ -28,7 +28,7 @@ fn torture(words: &[&str]) -> Output {
 
 #[test]
 fn a_round_on_loopback_passes_and_reports_its_totals() {
-    // Builds the server unless the caller has named one.
+    // `binaries::server` builds the server, unless the environment names a server binary.
     assert!(binaries::server().is_file());
     let name = name("short");
     let ran = torture(&["--rounds", "1", "--seconds", "8", "--seed", "5", "--loopback", "--name", &name, "--json"]);

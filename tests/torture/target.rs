@@ -22,7 +22,8 @@ use crate::{
     net::{self, Host, LINK, Net},
 };
 
-/// The highest packet loss rate. Losing all packets would be a cut, which is a separate fault.
+/// The highest packet loss rate, in thousandths. Losing all packets would cut the link, which is a
+/// separate fault.
 const LOST_PERMILLE_MAX: u32 = 500;
 
 /// The target of a round's faults. Clones share their state.
@@ -38,12 +39,13 @@ struct Inner {
     disks: BTreeMap<u64, Disk>,
     controls: BTreeMap<u64, Control>,
     wanted: Mutex<Wanted>,
-    /// Servers that send slowly.
+    /// The servers whose outgoing traffic is slowed down.
     slow: Mutex<BTreeSet<Server>>,
 }
 
 impl ProcessTarget {
-    /// Makes a target without faults. Without a network, it can't cut links.
+    /// Creates a target with no active faults. Without private networks, the target can't cut
+    /// links.
     #[must_use]
     pub fn new(
         field: Arc<Field>,
@@ -95,14 +97,15 @@ impl ProcessTarget {
         self.must("disk", disk.empty()).is_some()
     }
 
-    /// Changes a server's control file. Returns true if it has one and is running.
+    /// Changes a server's control file. Returns true if the server has a control file and is
+    /// running.
     fn control(&self, server: Server, change: impl FnOnce(&mut ControlFaults)) -> bool {
         let Some(control) = self.inner.controls.get(&server) else { return false };
         self.must("control", control.change(change)).is_some() && self.field.servers.is_up(server)
     }
 
-    /// Records a failed injection as a failure, so that no round passes because its fault didn't
-    /// happen.
+    /// If injecting a fault has failed, records that as a test failure. Otherwise a round could
+    /// pass only because its fault didn't happen.
     fn must<T>(&self, what: &'static str, done: Result<T>) -> Option<T> {
         let error = match done {
             Ok(done) => return Some(done),

@@ -29,7 +29,8 @@ pub async fn watch(field: Arc<Field>, id: u64) {
             None => None,
         };
         if status.is_none() {
-            // A client that has failed over to another server stays there, so create a new client.
+            // The client may have failed over to another server, and would stay there. So create a
+            // new client.
             client = new();
         }
         if let Some(status) = status
@@ -48,9 +49,9 @@ pub async fn watch(field: Arc<Field>, id: u64) {
     }
 }
 
-/// Numbers a server's lives, which last from one start to the next. One process may have several:
-/// after a full disk, the server restarts in the same process, from the entries known to be
-/// committed.
+/// Numbers a server's lives. A life lasts from one start of the server to the next. One process may
+/// have several lives: after a full disk, the server restarts within the same process, keeping the
+/// entries that are known to be committed.
 #[derive(Default)]
 struct Lives {
     process: u32,
@@ -59,9 +60,10 @@ struct Lives {
 }
 
 impl Lives {
-    /// Returns the number of the life that gave an answer. `within` is the time from the request to
-    /// the answer, and `uptime` is the uptime that the server reported. It is the same life as
-    /// before only if it certainly began before the previous request.
+    /// Returns the number of the life in which the server gave an answer. `within` spans the time
+    /// from the request to the answer, and `uptime` is the uptime that the server reported. The
+    /// life counts as unchanged only if the uptime proves that the server started before the
+    /// previous request.
     fn of_answer(&mut self, process: u32, within: Range<Time>, uptime: Duration) -> u32 {
         let began = within.end.saturating_sub(u64::try_from(uptime.as_nanos()).unwrap_or(u64::MAX));
         if process != self.process || began > self.asked {
@@ -82,8 +84,8 @@ async fn ask(client: &Client, id: u64) -> Option<MemberStatus> {
 fn heard(field: &Field, id: u64, life: u32, status: &MemberStatus) {
     let (index, hash, revision) = (status.applied_index, status.state_hash, status.revision);
     let at = field.recorder.now();
-    // The entries between two answers aren't visible from outside, so record the jump as an
-    // installed snapshot.
+    // The entries that a server applied between two answers aren't visible from outside, so record
+    // the jump as if the server had installed a snapshot.
     let applied = Applied { server: id, life, at, index, hash, revision, installed: true };
     let last = field.recorder.read(|history| history.applied.iter().rev().find(|last| last.server == id).copied());
     if index > 0 && last.is_none_or(|last| (last.life, last.index, last.hash) != (life, index, hash)) {

@@ -1,4 +1,4 @@
-//! `ringfence upstream`: shows and overrides the fleet's circuit breaker.
+//! `ringfence upstream`: shows and overrides the circuit breaker that an upstream's callers share.
 
 use ringfence_patterns::{Force, Health, Service, Upstream};
 
@@ -21,8 +21,8 @@ pub async fn run(context: &Context, args: UpstreamArgs) -> Done {
     let (status, instances) = tokio::try_join!(Upstream::status(client, name), Service::instances(client, name))?;
     let ready = instances.iter().filter(|instance| instance.health == Health::Ready).count();
     let is_forced = status.forced != Force::Auto;
-    // A single caller can't open the fleet's breaker. But if every caller has opened its own
-    // breaker, no call passes either, so show that as open.
+    // One caller alone can't open the shared breaker. But if every caller has opened its own local
+    // breaker, calls are blocked just the same, so show the breaker as open.
     let is_open = status.is_open || (status.votes > 0 && status.votes >= status.callers);
     let breaker = if status.forced == Force::Open || (!is_forced && is_open) { "open" } else { "closed" };
     if instances.is_empty() && status.callers == 0 && status.at_once.or(status.per_second).is_none() {

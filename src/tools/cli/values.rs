@@ -1,5 +1,5 @@
-//! Parsers for argument values: those that all interfaces share, and those for sort orders,
-//! revision ranges and names.
+//! Parsers for argument values. The parsers for sort orders, revision ranges and names are defined
+//! here, and the rest are re-exported from `ringfence_input`.
 
 use std::{ffi::OsString, ops::RangeInclusive};
 
@@ -8,7 +8,8 @@ use ringfence_client::SortBy;
 
 pub use ringfence_input::values::*;
 
-/// Parses a listing's sort order. It uses the same words as comparisons.
+/// Parses a listing's sort order, which names fields with the same words as a transaction's
+/// comparisons do.
 pub fn sort(text: &str) -> Result<SortBy, String> {
     Ok(match text.trim().to_ascii_lowercase().as_str() {
         "key" => SortBy::Key,

@@ -73,8 +73,8 @@ impl Wait<'_> {
         self.request.wait == Some(Duration::ZERO)
     }
 
-    /// Whether to make another attempt. An unlimited wait continues only once a member has
-    /// answered, since otherwise the endpoints may be wrong.
+    /// Whether to make another attempt. A wait without a time limit continues only if some member
+    /// has answered before. If none has, the endpoints may be wrong.
     async fn goes_on(&self) -> bool {
         match self.left() {
             Some(left) => !left.is_zero(),
@@ -82,15 +82,15 @@ impl Wait<'_> {
         }
     }
 
-    /// Opens a session, claims, and waits.
+    /// Opens a session, makes the claim, and waits for the grant.
     async fn attempt(&self, signals: &mut Signals) -> Result<(Session, LockGuard), Miss> {
         let pending = self.open(signals).await;
         if matches!(
             &pending,
             Err(Miss::Signal(_) | Miss::Fatal(Failure { code: exit::NOT_GRANTED | exit::REFUSED, .. }))
         ) {
-            // The cluster may have opened the session anyway. The client closes it in the
-            // background, so give it time for that.
+            // The cluster may have opened the session anyway. The client closes such a session in
+            // the background, so give the client time to finish.
             let _ = tokio::time::timeout(CLOSE_TIME_MAX, self.context.client.flush()).await;
         }
         let pending = pending?;
@@ -101,8 +101,8 @@ impl Wait<'_> {
             Err(miss) => miss,
         };
         if !matches!(miss, Miss::Lapsed(_)) {
-            // Closing the session removes the claim. Don't wait through an outage for that: the
-            // session expires anyway.
+            // Closing the session removes the claim. If the cluster is unreachable, give up soon:
+            // the session will expire anyway.
             let _ = tokio::time::timeout(CLOSE_TIME_MAX, session.close()).await;
         }
         Err(miss)
@@ -163,8 +163,8 @@ impl Wait<'_> {
             Err(error) => error,
         };
         let is_gone = matches!(error, Error::SessionLost { .. } | Error::NotHeld { .. });
-        // Retry if the claim was lost to an outage or a restore. If an operator removed it, end the
-        // wait, except for a candidate, which always campaigns again.
+        // Retry if the claim was lost to an outage or a restore. If an operator removed the claim,
+        // stop waiting. An election's candidate is the exception: it always campaigns again.
         let is_restored = self.context.client.cluster_changes() != changes;
         if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
@@ -172,7 +172,8 @@ impl Wait<'_> {
         Err(Miss::Fatal(self.not_granted(error)))
     }
 
-    /// The failure for a wait that timed out after its claim was lost, before it could claim again.
+    /// Returns the failure to report when the claim was lost, and the wait timed out before a new
+    /// claim could be made.
     fn lapsed(&self, error: Error) -> Failure {
         if self.request.wait.is_none() || self.only_tries() {
             return self.not_granted(error);
@@ -188,7 +189,7 @@ impl Wait<'_> {
         }
     }
 
-    /// Prints what this program is waiting for, with the owner of the first lock that blocks it.
+    /// Prints what this program is waiting for, and the owner of the first lock that is in the way.
     async fn report_queue(&self, session: &Session) {
         let what = self.request.words();
         let mut line = format!("waiting for {what}");

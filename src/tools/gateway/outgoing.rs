@@ -21,8 +21,9 @@ use tower::util::MapResponse;
 use crate::socket::Socket;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Idle timeout for pooled connections. It is below the 2 s or 5 s after which common servers close
-/// idle connections. A request that races with such a close fails, and may not be safe to retry.
+/// Idle timeout for pooled connections. Common servers close idle connections after 2 s or 5 s, and
+/// this timeout is shorter. A request that is sent just as the server closes the connection fails,
+/// and may not be safe to retry.
 const POOL_IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Maximum number of headers in a request or response, the same as in nginx. hyper's default is
 /// 100.

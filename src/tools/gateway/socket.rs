@@ -1,7 +1,7 @@
 //! A TCP stream that can still read a service's response after a write has failed.
 //!
-//! A service may refuse an upload and close before it has read the body. The next write then fails,
-//! and hyper would give up without reading the answer that is already there.
+//! A service may refuse an upload and close the connection without reading the body. The next write
+//! then fails, and hyper would give up without reading the answer that is already there.
 
 use std::{
     io::{self, ErrorKind, IoSlice},
@@ -18,7 +18,8 @@ use tokio::{
     net::TcpStream,
 };
 
-/// Discards writes after the service has closed, until its last bytes have been read.
+/// A stream that, once the service has closed the connection, discards writes until the service's
+/// last bytes have been read.
 pub(crate) struct Socket {
     stream: TcpStream,
     is_read_to_end: bool,

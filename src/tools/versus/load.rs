@@ -1,4 +1,4 @@
-//! The size of a workload: its keys, value and clients.
+//! The size of a workload: its number of keys, value size and number of clients.
 
 use ringfence_bench::workload;
 

@@ -1,6 +1,6 @@
-//! `ringfence-versus`: the workloads of `ringfence bench` on other systems, so that all are
-//! measured by the same code, with the same clients, connections, keys and values. For
-//! `scripts/bench`; nothing else needs it.
+//! `ringfence-versus` runs the workloads of `ringfence bench` against etcd and ZooKeeper. That way,
+//! all three systems are measured by the same code, with the same clients, connections, keys and
+//! values. Only `scripts/bench` uses this program.
 
 mod etcd;
 mod load;

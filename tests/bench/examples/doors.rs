@@ -1,10 +1,10 @@
-//! Measures the servers' CPU time per put: over gRPC, HTTP and etcd's API, with operators' pages
-//! open, with tracing, and with access rules enforced.
+//! Measures the servers' CPU time per put in several variants: over gRPC, HTTP and etcd's API, with
+//! the operators' web page open, with tracing, and with access rules enforced.
 //!
-//! It runs three members, and clients in a closed loop with a connection each. The variants take
-//! turns, and each is compared with another from the same round, so that both run under the same
-//! machine load. The figure is the CPU time of all servers together, which other load changes
-//! little. This is a benchmark; it asserts nothing.
+//! The benchmark runs three members. Each client has its own connection, and sends puts in a closed
+//! loop. In each round, every variant gets one turn. Variants are compared only within a round, so
+//! that they run under the same machine load. The reported figure is the total CPU time of all
+//! servers, which depends little on other load. The benchmark asserts nothing.
 
 use std::{
     fs,
@@ -33,11 +33,12 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
 const CLIENTS: u64 = 64;
-/// Puts of all clients together in one turn.
+/// The total number of puts that the clients send in one turn.
 const PUTS: u64 = 20_000;
-/// Puts in one turn of Ringfence's own client. There are more, because they are cheaper.
+/// The number of puts in a turn that uses Ringfence's own client. It is higher than `PUTS`, because
+/// these puts are cheaper.
 const LINK_PUTS: u64 = 60_000;
-/// The default number of turns for each variant.
+/// The default number of rounds. Each variant gets one turn in each round.
 const ROUNDS: usize = 5;
 const PAGES: usize = 100;
 /// The refresh interval of the operators' page.
@@ -51,9 +52,9 @@ enum Variant {
     Etcd,
     /// Over etcd's API, with a read after each put.
     EtcdReads,
-    /// Over gRPC, with operators' pages open.
+    /// Over gRPC, while many copies of the operators' web page are open.
     Pages,
-    /// Over gRPC, each put in a trace of its own.
+    /// Over gRPC, with a separate trace for each put.
     Traced,
     /// Through Ringfence's own client, which uses its link protocol instead of gRPC.
     Links,
@@ -87,7 +88,7 @@ async fn main() -> Result<()> {
     let collector = Server::builder().add_service(TraceServiceServer::new(DiscardingCollector));
     tokio::spawn(collector.serve_with_incoming(TcpListenerStream::new(listener)));
     // Set the collector through the environment, because earlier server versions, which may be
-    // measured too, would refuse the setting.
+    // measured too, would refuse this setting in their configuration file.
     let cluster = Cluster::builder().nodes(3).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint).start().await?;
     let ruled = Cluster::builder().nodes(3).start().await?;
     enforce_rules(&ruled).await?;
@@ -228,7 +229,7 @@ async fn turn(variant: Variant, address: &str) -> Result<u64> {
     Ok(PUTS)
 }
 
-/// Polls a member as an open operators' page does.
+/// Polls a member, as the operators' web page does while it is open.
 async fn poll_page(address: String, page: usize) -> Result<()> {
     tokio::time::sleep(PAGE_PAUSE * u32::try_from(page)? / u32::try_from(PAGES)?).await;
     let mut connection = Connection::open(&address).await?;

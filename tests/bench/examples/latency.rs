@@ -1,9 +1,9 @@
-//! One client's latency on a local cluster of three, against the disk's own sync time, measured in
-//! one run.
+//! Measures one client's latency on a local cluster of three, and compares it with the disk's own
+//! sync time in the same run.
 //!
-//! Puts, locks and `fdatasync`s of a small write take turns, so that all of them run under the same
-//! machine load. It prints a table, or with `--json` one object on each line. This is a benchmark;
-//! it asserts nothing.
+//! The benchmark alternates between a put, a lock, and a small write with `fdatasync`, so that all
+//! three run under the same machine load. It prints a table, or with `--json` one object on each
+//! line. It asserts nothing.
 
 use std::fs::File;
 use std::io::Write;
@@ -16,7 +16,7 @@ use ringfence_cluster::{
     times::{ms, within},
 };
 
-/// The default number of rounds, which take about half a minute.
+/// The default number of rounds. Together they take about half a minute.
 const ROUNDS: usize = 2000;
 /// The value to write. It has the same size as in the comparisons with other systems.
 const VALUE: [u8; 256] = [0x5a; 256];
@@ -89,7 +89,8 @@ fn print(what: &str, sorted: &[Duration], sync_p50: Duration, json: bool) {
     }
 }
 
-/// A file on the same disk as the cluster's logs, appended to and synced as a log would be.
+/// A file on the same disk as the cluster's logs. The benchmark appends to it and syncs it, as a
+/// server does with its log.
 struct Disk(File);
 
 impl Disk {

@@ -24,7 +24,8 @@ async fn main() -> Result<ExitCode> {
     std::fs::create_dir_all(HOME).with_context(|| format!("create {HOME}"))?;
     let directory = tempfile::Builder::new().prefix("snapshots-").tempdir_in(std::path::absolute(HOME)?)?;
     let mut terminate = signal(SignalKind::terminate())?;
-    // After a signal too, dropping the futures kills the servers and deletes the directory.
+    // Dropping the futures kills the servers and deletes the directory, so a signal also leads to a
+    // cleanup.
     let findings = tokio::select! {
         biased;
         _ = tokio::signal::ctrl_c() => return Ok(ExitCode::from(INTERRUPTED)),

@@ -1,6 +1,8 @@
-//! Upgrades a cluster member by member while clients work, a leader is killed, and one member is
-//! rolled back: see `scripts/upgrade`. The argument is the earlier server's binary, and
-//! `RINGFENCED` names this version's binary.
+//! Upgrades a cluster member by member while clients work. During the upgrade, a leader is killed
+//! and one member is rolled back. See `scripts/upgrade`.
+//!
+//! The argument is the earlier version's server binary, and `RINGFENCED` names this version's
+//! binary.
 
 use std::{
     collections::BTreeSet,
@@ -112,7 +114,8 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Checks that the earlier server refuses data of the new level, and leaves it intact.
+/// Checks that the earlier server refuses data written at the new feature level, and leaves the
+/// data intact.
 async fn asks_for_newer_version(cluster: &TestCluster, program: &Program) -> anyhow::Result<()> {
     let node = cluster.node(1);
     node.stop().await?;
@@ -143,7 +146,7 @@ fn nested() -> Txn {
     Txn::new().then(Op::txn(Txn::new().then(Op::put("w/nested", "done"))))
 }
 
-/// Checks that a mixed cluster refuses a nested transaction with the right reason.
+/// Checks that a cluster with mixed versions refuses a nested transaction with the right reason.
 async fn refused(client: &Client) -> anyhow::Result<()> {
     match client.kv().txn(nested()).await {
         Err(error) if error.kind() == "LEVEL_TOO_LOW" => Ok(()),

@@ -1,5 +1,5 @@
-//! How `lock run` and `elect run` treat their child command: when it is stopped, runs as a
-//! background job, leaves orphans, or nests another `run`, and during outages.
+//! How `lock run` and `elect run` treat their child command. The tests cover outages, and commands
+//! that are suspended, run as a background job, leave orphans, or start another `run`.
 
 use std::{fs, process::Stdio};
 
@@ -12,9 +12,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::process::Child;
 
-/// Prints its process id and waits forever.
+/// A script that prints its process id and waits forever.
 const WAITING: &str = "echo '{\"pid\":'$$'}'; while :; do sleep 1; done";
-/// Prints its process id and stops, as after Ctrl-Z.
+/// A script that prints its process id and suspends itself, as Ctrl-Z would.
 const STOPPED: &str = "echo '{\"pid\":'$$'}'; kill -STOP $$; while :; do sleep 1; done";
 
 /// Returns a process's state letter and its parent's id, or `None` once the process is gone.
@@ -201,8 +201,8 @@ async fn a_run_within_a_run() {
     let outer = ["elect", "run", "e", "--value", "up", "--", &program];
     assert_eq!(cli.text(&[&outer[..], &inside].concat()).await, "draining\n");
 
-    // To release another client's lock, the caller must name its session. The token in the
-    // environment belongs to `l`, and must not be used for it.
+    // To release another client's lock, the caller must name that client's session. The token in
+    // the environment belongs to the lock `l`, and must not be used for the lock `other`.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "other"]);
     let held = next(&mut lines).await;
     let session = held["session"].as_str().unwrap();
@@ -320,8 +320,8 @@ async fn an_outage_counts_as_waiting() {
     assert_eq!(cli.fails(69, &arguments).await["error"], "UNAVAILABLE");
 }
 
-/// `scripts/cluster` reuses the server binary from `up` in later commands. A fake `cargo` on the
-/// `PATH` records any attempt to build another.
+/// Later `scripts/cluster` commands reuse the server binary that `up` used. A fake `cargo` on the
+/// `PATH` records any attempt to build another binary.
 #[tokio::test]
 async fn the_local_cluster_remembers_its_programs() {
     let directory = tempfile::tempdir().unwrap();
@@ -339,12 +339,12 @@ async fn the_local_cluster_remembers_its_programs() {
         within("the script to end", command.output()).await.unwrap()
     };
     let up = script(&["up", "--free-ports", "--nodes", "1"], true).await;
-    // These commands run as if from another shell, without the first one's environment.
+    // These commands run as if from another shell, without the environment that `up` had.
     let mut ended = Vec::new();
     for arguments in [&["kill", "1"][..], &["restart", "1"], &["wipe"]] {
         ended.push(script(arguments, false).await);
     }
-    // No process may survive the test, even a failed one.
+    // No process may survive the test, even if the test fails.
     script(&["wipe"], true).await;
     assert!(up.status.success(), "{up:?}");
     assert!(ended.iter().all(|output| output.status.success()), "{ended:?}");

@@ -47,7 +47,8 @@ async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
     }
     assert_eq!(cli.text(&words("once job --max-hold 1h -- echo again")).await, "again\n");
 
-    // The job ignores TERM, and its grace period is longer than the lease and than this test waits.
+    // The job ignores TERM. Its grace period is longer than the lease, and longer than this test's
+    // timeout.
     let stubborn = words("lock run job --ttl 3s --max-hold 500ms --grace 1h -- sh -c");
     cli.fails(75, &[stubborn, vec!["trap '' TERM; sleep 600"]].concat()).await;
 
@@ -60,7 +61,8 @@ async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
 async fn a_child_that_outlives_the_command_is_named_as_the_cause_of_an_exceeded_limit() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
-    // The shell exits at once. Its child ignores TERM, and gets KILL only after the limit.
+    // The shell exits at once. Its child ignores TERM, and gets KILL only after the `--max-hold`
+    // limit has passed.
     let run = words("lock run job --ttl 1h --max-hold 4s --grace 5s -- sh -c");
     let failure = cli.fails(75, &[run, vec!["trap '' TERM; sleep 600 & exit 7"]].concat()).await;
     let cause = "--max-hold 4s: the command ended with exit code 7, but left processes running";

@@ -189,7 +189,7 @@ async fn watches_from_before_an_import_are_cancelled_as_compacted() {
     }
     let token = here.object(&["lock", "show", "/locks/a"]).await["owners"][0]["token"].as_u64().unwrap();
     assert!(token > held.token.max(seen), "a resource that has seen the old token takes the new one");
-    // A second import finds the revision already high enough, and doesn't make it jump again.
+    // A second import finds the revision already high enough, and doesn't raise it again.
     let before = moved.put("b", "").await.unwrap();
     here.objects(&["import", "etcd", "--from", &from, "--switch", "--replace"]).await;
     assert!(moved.put("b", "").await.unwrap() < before + 1000);
@@ -225,7 +225,8 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     let file = |name: &str| place.path().join(name).display().to_string();
     std::fs::write(file("password"), "secret").unwrap();
     std::fs::write(file("key"), "what signs the tokens").unwrap();
-    // etcd rounds a token's end down to a whole second, so a TTL of 1 s may leave no time at all.
+    // etcd rounds a token's expiry time down to a whole second, so a TTL of 1 s may leave no time
+    // at all.
     let tokens = format!("--auth-token=jwt,sign-method=HS256,priv-key={},ttl=4s", file("key"));
     let etcd = etcd.start(&place.path().join("data"), &[&tokens]).await;
     let channel = etcd.connect().await;
@@ -246,7 +247,8 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     }
     let copied = &reported[reported.len() - 1];
     assert_eq!((&copied["keys"], &copied["written"], &copied["refused"]), (&2.into(), &2.into(), &1.into()));
-    // Once this token has expired, so has the older one with which the import began.
+    // The import began with an older token. So once this token has expired, the import's token has
+    // too.
     let token = log_in(&channel).await;
     let read = || RangeRequest { key: "a".into(), ..Default::default() };
     until("the token to end", async || kv().range(by(&token, read())).await.map_or(Ok(()), Err)).await;
@@ -260,8 +262,8 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     })
     .await;
     import.kill().await.unwrap();
-    // The switch must finish although the source is idle, and etcd sends nothing to a watch that
-    // starts after its newest revision.
+    // The switch must finish even though the source is idle. That is hard, because etcd sends
+    // nothing to a watch that starts after etcd's newest revision.
     let ended = here.objects(&switch).await;
     assert_eq!(ended.last().unwrap()["event"], "switched");
 }

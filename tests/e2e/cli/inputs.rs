@@ -1,5 +1,5 @@
-//! Runs the real programs with input as people save and type it, and with output to files, pipes
-//! and devices.
+//! Runs the real programs on input in the forms in which people really save and type it. Also sends
+//! their output to files, pipes and devices.
 
 use std::{
     fs,
@@ -24,8 +24,8 @@ fn path(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-/// Runs a shell command in which `ringfence` is the command line. Returns its exit code and both
-/// outputs.
+/// Runs a shell command in which `ringfence` calls the CLI under test. Returns the exit code,
+/// standard output and standard error.
 async fn shell(cli: &Cli, directory: &Path, line: &str) -> (Option<i32>, String, String) {
     let own = cli.command(&[]);
     let mut command = Command::new("bash");
@@ -71,7 +71,7 @@ async fn the_server_reports_its_data_directory_at_startup() {
     assert_eq!(reported(Some("here")).await, format!("its data are in {}", directory.path().join("here").display()));
     let temporary = reported(None).await;
     assert!(temporary.starts_with("its data are in /") && temporary.ends_with(", until it stops"), "{temporary}");
-    // Data that an earlier version put into a directory with quotes in its name.
+    // Imitate an earlier version, which put its data into a directory with quotes in its name.
     fs::rename(&data, directory.path().join("'odd'")).unwrap();
     let odd = reported(Some("'odd'")).await;
     assert_eq!(odd, format!("its data are in {}/'odd'", directory.path().display()));
@@ -141,7 +141,7 @@ async fn a_backup_can_be_written_to_files_pipes_and_devices() {
         assert_eq!(code, Some(0), "{line}: {said}");
         assert_eq!(whole(file).await["keys"], 1, "{line}");
     }
-    // The JSON report goes to standard error, since the backup takes standard output.
+    // The JSON report goes to standard error, since the backup itself goes to standard output.
     let (_, _, said) = shell(&cli, directory.path(), "ringfence --json backup - >eight").await;
     assert_eq!(serde_json::from_str::<Value>(&said).unwrap()["checksum"], whole("eight").await["checksum"]);
 
@@ -184,7 +184,7 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
     assert_eq!(cli.text(&["kv", "get", "apple"]).await.trim(), "v");
     assert_eq!(cli.object(&["lock", "validate", "app", &token]).await["owner"], true);
     // The server still refuses to delete a claim by its exact key. It also refuses a transaction
-    // that would delete one, since a transaction is applied as written or not at all.
+    // that would delete a claim, since a transaction is applied as written or not at all.
     let key = held["key"].as_str().unwrap();
     assert_eq!(cli.fails(1, &["kv", "delete", key]).await["error"], "KEY_IS_CLAIM");
     assert_eq!(cli.fails(1, &["kv", "txn", "--then", "delete app/ prefix"]).await["error"], "KEY_IS_CLAIM");

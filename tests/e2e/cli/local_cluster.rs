@@ -13,7 +13,7 @@ use tokio::{
     process::Command,
 };
 
-/// A `scripts/cluster` cluster in a temporary directory. Dropping this ends the cluster.
+/// A `scripts/cluster` cluster in a temporary directory. Dropping this value stops the cluster.
 struct LocalCluster {
     directory: TempDir,
 }
@@ -107,8 +107,8 @@ async fn each_subcommand_does_what_the_help_says() {
 #[tokio::test]
 async fn logs_are_shown_and_followed() {
     let cluster = LocalCluster::new();
-    // With `--free-ports` the configuration directory needn't exist, which `scripts/bench` relies
-    // on.
+    // With `--free-ports`, the configuration directory needn't exist. `scripts/bench` relies on
+    // that.
     for _ in 0..2 {
         cluster.done(&["--configuration", "nowhere", "up", "--free-ports", "--nodes", "1"]).await;
     }

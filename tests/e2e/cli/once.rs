@@ -15,11 +15,11 @@ use serde_json::json;
 use tempfile::TempDir;
 use tokio::process::Child;
 
-/// The job: logs its token, waits for the file `end`, then logs that it is done.
+/// The job's script. It logs its token, waits for the file `end`, and then logs that it is done.
 const JOB: &str =
     "echo begun $RINGFENCE_TOKEN $$ >>told; until [ -e end ]; do sleep 0.05; done; echo done $RINGFENCE_TOKEN >>told";
 
-/// Machines that share one directory, where their jobs log their progress.
+/// Simulated machines that share one directory, in which the jobs log their progress.
 struct Fleet {
     cli: Cli,
     place: TempDir,
@@ -37,12 +37,12 @@ impl Fleet {
         command
     }
 
-    /// Starts one machine's call of the job.
+    /// Starts `ringfence once` with the job, as one of the machines would.
     fn call(&self, options: &[&str]) -> Child {
         self.command(options, JOB).spawn().unwrap()
     }
 
-    /// Runs one call to its end. Returns the exit code and the output.
+    /// Runs `ringfence once` until it exits. Returns the exit code and the output.
     async fn run(&self, options: &[&str], job: &str) -> (Option<i32>, String) {
         let output = within("the call to end", self.command(options, job).output()).await.unwrap();
         (output.status.code(), text(&output.stdout) + &text(&output.stderr))
@@ -56,7 +56,8 @@ impl Fleet {
         fs::write(self.file("end"), "").unwrap();
     }
 
-    /// Returns the jobs' log lines as verbs with their numbers.
+    /// Returns the lines that the jobs have logged, each split into its verb (`begun` or `done`)
+    /// and the numbers after it.
     fn reported(&self) -> Vec<(String, Vec<u64>)> {
         let reported = fs::read_to_string(self.file("told")).unwrap_or_default();
         let line = |line: &str| {
@@ -100,7 +101,8 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
     let fleet = Fleet::of(&cluster);
     let mut doomed = fleet.call(&["--ttl", "3s"]);
     let (first, _) = fleet.begun(1).await;
-    // The other callers wait for the first, with a TTL that outlasts any number of elections.
+    // The other callers wait for the first caller. Their TTL is long enough to outlast all leader
+    // elections in this test.
     let others: Vec<Child> = (0..4).map(|_| fleet.call(&["--ttl", "1m"])).collect();
     until("the others to wait", async || {
         let queue = fleet.cli.object(&["lock", "show", "nightly/1"]).await;
@@ -173,7 +175,8 @@ async fn a_failed_run_is_left_to_the_next_caller() {
     let reported = fleet.cli.command(&["once", "nightly/1", "--quiet", "--", "echo", "again"]).output().await.unwrap();
     assert!(reported.status.success() && reported.stdout.is_empty() && reported.stderr.is_empty(), "{reported:?}");
 
-    // A job with another name runs separately. Deleting a job's mark lets it run again.
+    // A job with another name runs separately. Deleting the key that marks a job as done lets the
+    // job run again.
     assert_eq!(fleet.cli.text(&["once", "nightly/2", "--", "echo", "first"]).await, "first\n");
     fleet.cli.text(&["kv", "delete", "nightly/1~once"]).await;
     assert_eq!(fleet.run(&[], "echo again").await, (Some(0), "again\n".to_owned()));

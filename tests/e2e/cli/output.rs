@@ -71,7 +71,7 @@ async fn a_command_runs_while_the_lock_is_held() {
     assert_eq!(cli.run(&run(&["/no/such/program"])).await.status.code(), Some(127));
     assert_eq!(cli.run(&run(&["/"])).await.status.code(), Some(126));
 
-    // While the lock is held, another caller fails, both with and without a wait.
+    // While the lock is held, another caller fails, whether it waits a while or not at all.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l"]);
     let held = next(&mut lines).await;
     assert_eq!(held["event"], "acquired");
@@ -126,7 +126,7 @@ async fn elections() {
     let mut lines = BufReader::new(candidate.stdout.take().unwrap()).lines();
     assert_eq!(next(&mut lines).await, leading["leader"]["token"]);
     assert_eq!(cli.text(&["elect", "leader", "e"]).await.trim(), "ann");
-    // The leader proclaims a new value, which only its own session may do.
+    // The leader proclaims a new value. Only the leader's own session may do that.
     let (session, token) = (leading["leader"]["session"].as_str().unwrap(), leading["leader"]["token"].to_string());
     let proclaimed = cli.object(&["elect", "proclaim", "e", "--value", "anna", "--session", session]).await;
     assert_eq!((&proclaimed["token"], &proclaimed["value"]), (&leading["leader"]["token"], &json!("anna")));
@@ -136,7 +136,7 @@ async fn elections() {
     assert!(foreign["next"].as_str().is_some_and(|next| !next.is_empty()), "{foreign}");
     assert_eq!(cli.fails(3, &["elect", "proclaim", "e", "--value", "x", "--session", "1f"]).await["error"], "NOT_HELD");
     assert_eq!(cli.fails(2, &["elect", "proclaim", "e", "--value", "x"]).await["error"], "USAGE");
-    // The end of its input ends the command, and with it the leadership.
+    // Closing the command's standard input makes the command exit, which ends the leadership.
     drop(candidate.stdin.take());
     assert!(within("the candidate to end", candidate.wait()).await.unwrap().success());
     assert_eq!(next(&mut seen).await["leader"], Value::Null);
@@ -201,7 +201,7 @@ async fn a_program_without_a_login_learns_how_to_get_one() {
     let me = cli.object(&["whoami"]).await;
     assert!(me["until_wall_ms"].as_u64().is_some(), "{me}");
 
-    // The same member by another name, and no login at all.
+    // Reach the same member by another host name, without any login.
     let address = cluster.node(1).client_address();
     let local = address.replace("127.0.0.1", "LocalHost");
     Cli::plain(&local).at_home(home.path()).text(&["lock", "run", "l", "--", "true"]).await;

@@ -1,4 +1,4 @@
-//! No process of a command outlives its lock.
+//! Every process that a command has started ends before the command's lock does.
 
 use std::{fs, process::Stdio};
 
@@ -14,10 +14,11 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-/// Prints its process id, and then waits.
+/// A command that prints its process id, and then waits.
 const WORK: &str = "sh -c 'echo $$; exec sleep 600'";
 
-/// Runs a shell script under a command such as `lock run x`. Nobody reads its standard error.
+/// Runs a shell script under a `ringfence` command such as `lock run x`. Standard error goes to a
+/// pipe that nobody reads.
 fn start(cli: &Cli, command: &str, script: &str) -> (Child, Printed) {
     let words: Vec<_> = command.split(' ').chain(["--ttl", "1h", "--", "sh", "-c", script]).collect();
     let mut child = cli.command(&words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -94,7 +95,8 @@ async fn a_lost_share_is_stopped_while_standard_error_is_full() {
 async fn a_job_that_exits_with_0_after_a_signal_runs_again() {
     let cluster = TestCluster::start(1).await;
     let cli = Cli::of(&cluster);
-    // With a handler here, children don't inherit an ignored HUP, as they would under `nohup`.
+    // Install a HUP handler. Otherwise, if the test runs under `nohup`, its child processes would
+    // inherit the setting to ignore HUP.
     let _handler = signal(SignalKind::hangup()).unwrap();
     for signal in [Signal::HUP, Signal::TERM] {
         let (mut holder, mut lines) = start(&cli, "once job", "trap 'exit 0' HUP TERM; echo up; sleep 600 & wait");

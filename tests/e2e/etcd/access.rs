@@ -1,5 +1,5 @@
-//! Users and roles, set up with etcd's own calls as `etcdctl` does, and used with the tokens that
-//! etcd's clients send.
+//! Users and roles. The tests set them up through etcd's API, as `etcdctl` does, and authenticate
+//! with tokens, as etcd's clients do.
 
 use ringfence_etcd::proto::{
     authpb::{Permission, permission::Type},
@@ -54,13 +54,14 @@ async fn access_rules_are_enforced_as_in_etcd() {
     let mut watched = WatchClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut watched = watched.watch(requests).await.unwrap().into_inner();
     assert!(watched.message().await.unwrap().unwrap().created);
-    // Enabling authentication needs no token. Later calls must log in.
+    // Enabling authentication needs no token. Later calls need one.
     auth.auth_enable(enable).await.unwrap();
 
     let put = |key: &str| PutRequest { key: key.to_owned().into(), ..Default::default() };
     let ended = watched.message().await.unwrap_err();
     assert_eq!(ended.code(), Code::Unavailable, "for this clients open their watches again, with a token");
-    // This error tells clients that connected earlier that they must log in.
+    // Clients that connected before authentication was enabled learn from this error that they must
+    // log in.
     assert_eq!(refused(kv.put(put("app/a")).await), (Code::InvalidArgument, "user name is empty".to_owned()));
     let (alice, root) = (login(&mut auth, "alice").await, login(&mut auth, "root").await);
     kv.put(by(&alice, put("app/a"))).await.unwrap();

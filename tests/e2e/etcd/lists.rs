@@ -1,4 +1,5 @@
-//! Lists through etcd's API: many large ones at once, lists that come in parts, and their order.
+//! Listing keys through etcd's API: many large lists at once, lists that arrive in parts, and the
+//! order of the keys.
 
 use bytes::Bytes;
 use futures::future::join_all;
@@ -12,8 +13,8 @@ use ringfence_etcd::proto::etcdserverpb::{
 use ringfence_harness::{TestCluster, wait::within};
 use tonic::transport::Channel;
 
-/// The number of keys, and the size of each value. Together they take half of a member's memory
-/// budget for responses to native clients.
+/// The number of keys, and the size of each value. All the values together fill half of a member's
+/// memory budget for responses to native clients.
 const KEYS: usize = 32;
 const VALUE_BYTES: usize = 1 << 20;
 

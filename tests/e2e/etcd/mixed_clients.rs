@@ -1,7 +1,7 @@
 //! Native and etcd clients compete for the same lock and the same election while Raft leaders are
-//! killed. They all share one queue: no two owners overlap, and tokens only grow. An etcd watch
-//! resumes on another member after each kill, and still gets every event once, in order, with the
-//! key's previous value.
+//! killed. Both kinds of client share one queue: no two owners overlap, and tokens only grow. An
+//! etcd watch resumes on another member after each kill, and still gets every event once, in order,
+//! with the key's previous value.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,7 +37,7 @@ async fn clients_of_both_apis_share_a_lock_and_an_election_while_leaders_are_kil
     let client = cluster.client().await;
     load.add(|id, shared| lead(id, client, shared));
     let (leader, (stop, stopped)) = (cluster.leader().await, oneshot::channel());
-    // The watch starts at the member that is killed first.
+    // The watch starts on the member that will be killed first.
     let leader = cluster.ids().iter().position(|id| *id == leader).unwrap();
     let watch = tokio::spawn(watch(Etcd::new(&[&endpoints[leader..], &endpoints[..leader]].concat()), stopped));
 
@@ -89,8 +89,8 @@ async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Ar
     }
 }
 
-/// Writes under the token, then releases the claim. Returns whether the client believes that it
-/// held the claim to the end.
+/// Writes with the claim's fencing token, then releases the claim. Returns whether the client
+/// believes that it held the claim until the release.
 async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease: &Lease, shared: &Shared) -> bool {
     let (recorder, token) = (&shared.recorder, held.token);
     let believes = || recorder.belief(id, name, Mode::Exclusive, token, || lease.is_alive());
@@ -144,8 +144,8 @@ async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
     }
 }
 
-/// Watches all keys from the first revision on, at any reachable member, until it has seen the last
-/// revision.
+/// Watches all keys from the first revision on, using any reachable member. Returns once it has
+/// seen the revision that `stopped` delivers.
 async fn watch(etcd: Etcd, mut stopped: oneshot::Receiver<u64>) {
     let mut next = 1;
     // Each key's current `mod_revision`, to check against each event's `prev_kv`.

@@ -49,7 +49,7 @@ async fn leases(channel: &Channel) -> Vec<(i64, i64, Vec<bytes::Bytes>)> {
     leases
 }
 
-/// A cluster with keys, sessions, locks of both APIs, and users.
+/// Starts a cluster and fills it with keys, sessions, users, and locks taken through both APIs.
 async fn used() -> TestCluster {
     let cluster = TestCluster::start(1).await;
     let (cli, mut node) = (Cli::of(&cluster), cluster.raw(1));
@@ -155,7 +155,8 @@ async fn a_snapshot_from_etcd_can_be_restored() {
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
     let config = new.node(1).config().display().to_string();
     let file = Path::new(golden).display().to_string();
-    // Restore from a pipe, in which the restore can't seek to read the pages in key order.
+    // Restore from a pipe. A pipe can't seek, so the restore can't read the snapshot's pages in key
+    // order.
     let script =
         format!("cat {file} | {} restore - --config {config}", ringfence_harness::binaries::server().display());
     let done = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();

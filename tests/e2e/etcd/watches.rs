@@ -80,7 +80,7 @@ fn bytes(text: &str) -> bytes::Bytes {
     bytes::Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// All keys that begin with `w/`, from a revision on.
+/// Builds a request to watch all keys that begin with `w/`, from `start_revision` on.
 fn all(start_revision: i64) -> WatchCreateRequest {
     WatchCreateRequest { key: bytes("w/"), range_end: bytes("w0"), start_revision, ..WatchCreateRequest::default() }
 }
@@ -212,7 +212,8 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
 #[tokio::test]
 async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
     let cluster = TestCluster::start(3).await;
-    // A leader that loses its followers is the last to notice.
+    // A leader that loses its followers is the last member to notice that the cluster has no
+    // leader.
     let leader = cluster.leader().await;
     let mut client = WatchClient::new(cluster.raw(leader).channel);
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(0))) };

@@ -106,8 +106,9 @@ impl codec::Decoder for Verbatim {
 const WATCHES: usize = 40;
 const WRITES: usize = 640;
 const VALUE_BYTES: usize = 64 * 1024;
-/// The limit for the server's memory after those writes. It is much lower, because the server
-/// stores each version once and bounds each watch's buffer.
+/// The limit for the server's memory after those writes. It is far below the 1.6 GB that buffering
+/// everything would take, because the server stores each version once and bounds each watch's
+/// buffer.
 const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
@@ -116,7 +117,8 @@ async fn watches_that_nobody_reads() {
     let mut node = cluster.raw(1);
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
-        // Give each watch its own connection, so that one watch's unread bytes don't block another.
+        // Give each watch its own connection, so that one watch's unread bytes don't block another
+        // watch.
         unread.push(watch(&mut cluster.raw(1)).await);
     }
     let (_reader_requests, mut reader) = watch(&mut cluster.raw(1)).await;
@@ -131,8 +133,8 @@ async fn watches_that_nobody_reads() {
     }
     let resident = resident_bytes(&cluster);
     assert!(resident < RESIDENT_BYTES_MAX, "the server takes {resident} bytes");
-    // Compact the history that the slow watches still need. They get their buffered events in
-    // order, then learn of the compaction.
+    // Compact the history that the slow watches still need. Those watches get their buffered events
+    // in order, then learn of the compaction.
     node.kv.compact(CompactRequest { revision: WRITES as u64 }).await.unwrap();
     for (_requests, mut responses) in unread {
         let mut next = 2;
@@ -184,7 +186,7 @@ fn resident_bytes(cluster: &TestCluster) -> u64 {
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }
 
-/// Files that the server's process has open, sockets included.
+/// Counts the files that the server's process has open, sockets included.
 fn open_files(cluster: &TestCluster) -> usize {
     fs::read_dir(format!("/proc/{}/fd", cluster.pid(1))).unwrap().count()
 }

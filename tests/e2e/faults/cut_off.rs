@@ -1,4 +1,5 @@
-//! A member that can't serve says so: to clients of each protocol, to probes, and to operators.
+//! A member that can't serve requests reports this to clients of each protocol, to health probes,
+//! and to operators.
 
 use ringfence_cluster::{Builder, Cluster};
 use ringfence_etcd::proto::etcdserverpb::{
@@ -18,10 +19,11 @@ use tokio::{
     sync::watch,
 };
 
-/// The largest `disk_reserve_bytes` that the server takes.
+/// The largest `disk_reserve_bytes` that the server accepts.
 const RESERVE_BYTES_MAX: u64 = 1 << 40;
 
-/// A proxy in front of a member's peer port. Once closed, it forwards nothing in either direction.
+/// A proxy in front of a member's peer port. Once the firewall is closed, it forwards nothing in
+/// either direction.
 struct Firewall(watch::Sender<bool>);
 
 impl Firewall {
@@ -49,7 +51,8 @@ impl Firewall {
     }
 }
 
-/// Three members, and the firewall of each in the order of their ids.
+/// Starts three members. Returns the cluster, and the members' firewalls in the order of the member
+/// ids.
 async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) {
     let cluster = TestCluster::prepare(builder.http());
     let (mut firewalls, mut members) = (Vec::new(), cluster.node(1).settings().members.clone());
@@ -69,7 +72,7 @@ async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) {
     (cluster, firewalls)
 }
 
-/// Waits until a member's `/readyz` says these words.
+/// Waits until a member's `/readyz` response contains `words`.
 async fn readyz_says(cluster: &TestCluster, id: u64, words: &str) {
     until(words, async || match http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await {
         Ok(answer) if answer.body.contains(words) && (answer.code == 200) == (words == "ok\n") => Ok(()),

@@ -30,7 +30,7 @@ fn server(directory: &Path) -> PathBuf {
     path
 }
 
-/// From now on no file of this node grows beyond the limit, as if its disk were full.
+/// Limits the size of this node's files from now on, as if its disk were full.
 fn fill_disk(cluster: &TestCluster, id: u64) {
     let limit = Rlimit { current: Some(FILE_BYTES_MAX), maximum: Some(FILE_BYTES_MAX) };
     prlimit(Pid::from_raw(cluster.pid(id)), Resource::Fsize, limit).unwrap();

@@ -8,7 +8,7 @@ use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
 /// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
 
-/// Ends a member, and starts it again with an empty disk.
+/// Kills a member, and starts it again with an empty disk.
 async fn lose_disk(cluster: &TestCluster, id: u64) {
     if cluster.node(id).process().is_some() {
         cluster.node(id).kill().await.unwrap();

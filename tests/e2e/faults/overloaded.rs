@@ -1,4 +1,4 @@
-//! One kind of load is excessive, and all other clients still make progress.
+//! In each test, one kind of load is excessive, and all other clients must still make progress.
 
 use futures::future::join_all;
 use ringfence_cluster::Cluster;

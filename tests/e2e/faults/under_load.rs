@@ -1,8 +1,8 @@
-//! Injects faults while clients keep taking one lock and writing a register under its token, and a
-//! watch follows the writes. Afterwards each test checks that:
+//! Injects faults while clients keep taking one lock and writing a register with the lock's fencing
+//! token, and a watch follows the writes. Afterwards each test checks that:
 //!
 //! - no acknowledged write is lost, and all members have the same state;
-//! - no two owners overlapped, tokens only grew, and the register never went back;
+//! - no two owners overlapped, tokens only grew, and the register never returned to an older value;
 //! - the watch saw every event once and in order.
 
 use ringfence_cluster::Cluster;
@@ -64,7 +64,7 @@ async fn the_leader_is_paused_for_longer_than_a_session_lives() {
     let other = cluster.ids().into_iter().find(|id| *id != paused).unwrap();
     let mut other = cluster.raw(other);
     // Use an unrenewed session as a timer. Once it has expired, the pause has lasted longer than
-    // its TTL.
+    // the session's TTL.
     let observer = until("a session to be opened without the old leader", async || other.open(3000).await).await;
     expired(&mut other, observer).await;
     load.progress(TURNS).await;
@@ -104,8 +104,8 @@ async fn a_node_comes_back_after_its_log_was_purged() {
     let late = cluster.follower().await;
     cluster.node(late).kill().await.unwrap();
     let leader = cluster.leader().await;
-    // The stopped node can't report its last log index, but the leader's current one is an upper
-    // bound.
+    // The stopped node can't report its last log index, but the leader's last index is an upper
+    // bound for it.
     let has = cluster.raw(leader).status().await.unwrap().last_log_index;
     until("the others to forget what it needs", async || {
         let mut purged = Vec::new();
@@ -122,7 +122,8 @@ async fn a_node_comes_back_after_its_log_was_purged() {
         if applied > has { Ok(()) } else { Err(format!("it has applied {applied}, and had {has} at most")) }
     })
     .await;
-    // The node counts toward the quorum again: with another node down, writes need it.
+    // The node counts toward the quorum again: with another node down, writes succeed only with
+    // this node's help.
     let other = cluster.ids().into_iter().find(|id| ![late, leader].contains(id)).unwrap();
     cluster.node(other).kill().await.unwrap();
     load.progress(TURNS).await;

@@ -1,5 +1,5 @@
-//! Members that are unreachable or have the wrong identity: the operator learns why, and the
-//! cluster begins no change that would fail.
+//! Members that are unreachable or have the wrong identity. The operator learns the cause, and the
+//! cluster doesn't start a membership or leadership change that would fail.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use ringfence_cluster::{
 };
 use ringfence_harness::{TestCluster, cli::Cli, raw::refusal, wait::until};
 
-/// Starts a node with the settings that `change` makes, and with a separate data directory.
+/// Starts a node with a separate data directory, after `change` has edited its settings.
 fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
     let node = cluster.node(id);
     let mut settings = node.settings().clone();
@@ -102,7 +102,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     let own = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
     until("the new one to answer", async || cluster.raw(new).status().await).await;
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
-    // Wait for the feature level to be raised, after which the cluster appends no entries by
+    // Wait for the feature level to be raised. After that, the cluster appends no entries by
     // itself.
     until("the feature level to be raised", async || {
         let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
@@ -116,8 +116,8 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
         (peer.clone(), client.clone(), "node 1"),
         (own.0.clone(), local(&peer), "node 1"),
         (own.0.clone(), own.0.clone(), "each has its own"),
-        // The new node's two addresses are swapped. No member uses them, but the port that answers
-        // is the wrong one.
+        // The new node's client and peer addresses are swapped. No member has these addresses, but
+        // the wrong kind of port answers at each.
         (own.1.clone(), own.0.clone(), "client port"),
     ] {
         let arguments = ["cluster", "add", &new.to_string(), "--client", &client, "--peer", &peer];

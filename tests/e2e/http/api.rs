@@ -1,4 +1,4 @@
-//! The HTTP API and the page on the client port, as `curl` and a browser reach them.
+//! The HTTP API and the operators' web page on the client port, as `curl` and a browser reach them.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
@@ -250,12 +250,12 @@ async fn a_value_comes_in_the_format_that_the_client_accepts() {
     let answer = read("Accept: application/json").await;
     let tag_of_json = header(&answer, "etag");
     assert_eq!((json(&answer)["value"].as_str(), header(&answer, "vary").as_str()), (Some("blue"), "accept"));
-    // Each format has its own ETag, so a cache never mistakes one for the other.
+    // Each format has its own ETag, so a cache never confuses the two formats.
     assert_ne!(tag, tag_of_json);
     assert_eq!(read(&format!("Accept: application/json\nIf-None-Match: {tag}")).await.code, 200);
     assert_eq!(read(&format!("Accept: application/json\nIf-None-Match: W/{tag_of_json}")).await.code, 304);
 
-    // Either ETag works as a write's precondition, unless it is weak.
+    // Either ETag works as a write's precondition, unless it is sent as a weak ETag (`W/`).
     let write = async |tag: &str| send(&address, &format!("PUT /v1/kv/a\nIf-Match: {tag}"), "red").await;
     let weak = write(&format!("W/{tag}")).await;
     assert_eq!((weak.code, json(&weak)["reason"].as_str()), (412, Some("PRECONDITION_FAILED")));

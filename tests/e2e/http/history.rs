@@ -1,4 +1,5 @@
-//! The routes behind the operators' page: searches, the recent past, and rights.
+//! The routes that the operators' web page uses: searches, recent history, and the rights that they
+//! require.
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, cli::Cli, wait::until};
@@ -8,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::http::api::send;
 
-/// One user's requests to one member.
+/// Sends one user's requests to one member.
 #[derive(Clone)]
 struct Api {
     address: String,
@@ -48,7 +49,7 @@ impl Api {
         Self { head: format!("\nAuthorization: Bearer {}", answer["token"].as_str().unwrap()), ..self.clone() }
     }
 
-    /// Claims a lock with a new session, and returns the claim once it holds or waits.
+    /// Claims a lock with a new session, and returns the claim once it is granted or queued.
     async fn claim(&self, name: &str, owner: &str, note: &'static str) -> Value {
         let session = self.ask(&format!("POST /v1/sessions?ttl=10m&owner={owner}"), "").await["session"].take();
         let request = format!("POST /v1/locks/{name}/acquire?session={}", session.as_str().unwrap());
@@ -169,7 +170,8 @@ async fn a_narrow_role_sees_only_its_part_even_without_a_leader() {
         user.get_when("timeline", |timeline| timeline["now"]["waiting"] == waiting).await;
     }
 
-    // Kill the member that the waiters use and keep the other one, so that no claim is withdrawn.
+    // Kill the member that the waiters are connected to, since a dead member can't withdraw their
+    // claims. The other member keeps running.
     let [gone, stays] = if nobody.address == cluster.node(1).client_address() { [1, 2] } else { [2, 1] };
     cluster.settle().await;
     cluster.node(gone).kill().await.unwrap();

@@ -1,4 +1,4 @@
-//! The HTTP API, the page's routes, and proxies in front of them.
+//! The HTTP API, the routes for the operators' web page, and proxies in front of them.
 
 pub mod api;
 mod history;

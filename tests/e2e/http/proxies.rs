@@ -1,5 +1,5 @@
-//! Requests as old clients, proxies and load balancers send them, and the responses that those
-//! need.
+//! Requests as old clients, proxies and load balancers send them, and the responses that these
+//! senders need.
 
 use std::{
     path::Path,
@@ -106,7 +106,7 @@ fn proxy(program: &str, directory: &Path, configuration: &str, arguments: &[&str
     Some(command.spawn().unwrap())
 }
 
-/// Waits until a member is reached at this address.
+/// Waits until a member answers at this address.
 async fn reached(address: &str) {
     until("the proxy to find a member", async || match http::ask(address, "GET", "/v1/kv").await {
         Ok(answer) if answer.code == 200 => Ok(()),
@@ -120,8 +120,8 @@ async fn nginx_forwards_tokens_and_changes_without_delay() {
     let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
     let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
     let paths = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|of| format!("{of}_temp_path .;")).concat();
-    // As in nginx's introductory example, the members go by an upstream name that only the proxy
-    // knows.
+    // As in nginx's introductory example, the members are addressed by an upstream name that only
+    // the proxy knows.
     let configuration = format!(
         "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
          http {{ access_log off; {paths} upstream ringfence_members {{ server {member}; }}
@@ -148,8 +148,8 @@ async fn nginx_forwards_tokens_and_changes_without_delay() {
 async fn haproxy_finds_members_healthy_and_asks_them_by_any_name() {
     let (cluster, port) = (TestCluster::start(1).await, ports::reserve_one().unwrap());
     let (member, address) = (cluster.node(1).client_address(), format!("127.0.0.1:{}", port.number()));
-    // HAProxy's health check uses HTTP/1.0 without a `Host` header. The second half of the test's
-    // requests uses HTTP/2.
+    // HAProxy's health check uses HTTP/1.0 without a `Host` header. The test sends the second half
+    // of its own requests over HTTP/2.
     let configuration = format!(
         "defaults\n mode http\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n timeout check 60s\n\
          listen members\n bind {address}\n option httpchk GET /health\n http-request set-header Host ringfence.internal\n \

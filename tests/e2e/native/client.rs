@@ -1,5 +1,5 @@
-//! The client's recipes against three real nodes: locks, leader latches and watchers, including
-//! what happens when a session or a node ends.
+//! Tests the client's recipes against three real nodes: locks, leader latches and watchers,
+//! including what happens when a session ends or a node dies.
 
 use std::{
     collections::BTreeSet,
@@ -158,7 +158,8 @@ async fn a_session_is_renewed_on_request() {
     let client = cluster.client().await;
     let open = async |ttl| client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
     let (session, other) = (open(Duration::from_secs(60)).await, open(Duration::from_secs(30)).await);
-    // Wait much longer than members batch renewals, so that a renewal visibly extends the sessions.
+    // Wait much longer than the interval over which members batch renewals, so that a renewal
+    // visibly extends the sessions.
     tokio::time::sleep(Duration::from_secs(4)).await;
     let before = (session.remaining(), other.remaining());
     let renewed = tokio::join!(session.renew(), session.renew(), other.renew());
@@ -203,8 +204,8 @@ async fn leadership_survives_a_node_and_moves_when_its_session_ends() {
     assert_eq!(seen.token, token);
     cluster.revive(raft_leader).await;
 
-    // Close the leading candidate's session: the other candidate leads with a greater token, and
-    // the first campaigns again.
+    // Close the leading candidate's session. The other candidate then leads with a greater token,
+    // and the former leader campaigns again.
     let mut changes = leader.changes();
     cluster.raw(cluster.leader().await).session.close(SessionCloseRequest { session_id: seen.session }).await.unwrap();
     let next = within("the other one to lead", other.wait_for_leadership()).await.unwrap();
@@ -235,7 +236,7 @@ async fn an_election_is_observed() {
     assert_eq!(next().await, None);
 }
 
-/// Revision and value of every event, until this many have come.
+/// Reads `count` events, and returns the revision and value of each.
 async fn events(watcher: &mut Watcher, count: usize) -> Vec<(u64, String)> {
     let mut seen = Vec::new();
     while seen.len() < count {
@@ -271,7 +272,7 @@ async fn a_watcher_resumes_over_restarts_of_every_node() {
     assert_eq!(seen, written);
     session.close().await.unwrap();
 
-    // A later watcher sees the same, whether it replays history or starts from a snapshot.
+    // A later watcher sees the same data, whether it replays history or starts from a snapshot.
     let mut past = client.watch(WatchOptions::prefix("w/").from_revision(1)).await.unwrap();
     assert_eq!(events(&mut past, written.len()).await, written);
     let mut present = client.watch(WatchOptions::prefix("w/").snapshot()).await.unwrap();
@@ -357,8 +358,8 @@ async fn a_run_is_remembered_by_the_clusters_clock() {
         other => Err(other),
     })
     .await;
-    // This caller has held its guard for longer than the job's mark was kept. It must get an error,
-    // rather than conclude that the job never ran.
+    // This caller has held its guard for longer than the cluster keeps the record of the job's
+    // success. The caller must get an error, rather than conclude that the job never ran.
     let late = once.begin(&guard).await;
     assert!(matches!(late, Err(Error::Timeout { .. })), "{late:?}");
     assert!(matches!(client.once("s").begin(&guard).await, Ok(OnceTurn::Ours(_))));

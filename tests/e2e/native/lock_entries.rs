@@ -1,4 +1,4 @@
-//! A lock that opens its own session costs one log entry, through each protocol.
+//! Taking a lock and opening its session costs only one log entry, in every protocol.
 
 use std::time::Duration;
 
@@ -34,8 +34,9 @@ async fn claims(cluster: &TestCluster, name: &str, number: u64) {
     .await;
 }
 
-/// Returns how many log entries one call of `take` costs. It takes the minimum of several rounds,
-/// each with a new lock name, because a client retries a call that a busy machine answers late.
+/// Returns how many log entries one call of `take` costs. On a busy machine, a late answer makes
+/// the client retry, which costs extra entries. So this returns the minimum of several rounds, each
+/// with a new lock name.
 async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> T) -> u64 {
     let (mut least, mut held) = (u64::MAX, Vec::new());
     let names = Vec::from_iter((0..5).map(|round| format!("{kind}-{round}")));
@@ -45,7 +46,8 @@ async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> 
         least = least.min(entries(cluster).await - before);
         claims(cluster, name, 1).await;
     }
-    // Never release the locks, because those entries would count towards the next measurement.
+    // Never release the locks, because the releases' log entries would count towards the next
+    // measurement.
     std::mem::forget(held);
     least
 }
@@ -115,7 +117,8 @@ async fn a_command_that_gets_no_lock_leaves_no_session() {
     let cli = Cli::of(&cluster);
     let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
     next(&mut lines).await;
-    // On a busy machine a session may be left to expire, so retry until one round leaves none.
+    // On a busy machine a session may be left to expire, so retry until an attempt leaves no
+    // session behind.
     for (wait, reason) in [("0s", "LOCK_HELD"), ("100ms", "WAIT_TIMEOUT")] {
         until("a refusal that leaves no session", async || {
             let before = cli.objects(&["session", "list"]).await.len();

@@ -1,4 +1,5 @@
-//! Sets of locks, among single locks and etcd's clients, and while members die.
+//! Lock sets: how they interact with single locks and with etcd's clients, and what happens when
+//! members die.
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 

@@ -1,5 +1,5 @@
 //! Locks over raw gRPC, as lock.proto specifies them: queue order, shared locks, semaphores, and
-//! waits that end.
+//! waits that end without a grant.
 
 use ringfence_harness::{
     TestCluster,
@@ -74,7 +74,7 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
     waiting.abort();
     queued(&mut node, "l", 0).await;
 
-    // Another client force-releases the waiting claim, then the owner's.
+    // Another client force-releases the waiting claim, and then the owner's claim.
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
     let claim = queued(&mut node, "l", 1).await.waiters.remove(0);

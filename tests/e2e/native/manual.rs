@@ -97,8 +97,8 @@ async fn the_shell_examples_run() {
     cluster.leader().await;
     let place = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(binaries::cli(), place.path().join("ringfence")).unwrap();
-    // Let a shell write the scripts. If this process wrote them, a forked child could still hold
-    // one open, and running it would fail with ETXTBSY.
+    // Let a shell write the scripts. If this process wrote them, a forked child could still hold a
+    // script open for writing, and running that script would fail with ETXTBSY.
     let scripts = "for job in report.sh move.sh server; do echo 'echo $RINGFENCE_TOKENS' >$job; done";
     assert!(Command::new("sh").args(["-c", scripts]).current_dir(&place).status().await.unwrap().success());
     for job in ["report.sh", "move.sh", "server"] {

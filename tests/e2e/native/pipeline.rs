@@ -1,4 +1,5 @@
-//! Calls on one stream, over gRPC and on links, as pipeline.proto specifies them.
+//! Tests calls that share one stream, as pipeline.proto specifies them. A stream runs over gRPC or
+//! over a link (Ringfence's own transport).
 
 use std::collections::HashMap;
 
@@ -59,7 +60,7 @@ on_either_way! {
 struct Calls {
     requests: mpsc::Sender<PipelineRequest>,
     responses: BoxStream<'static, Result<PipelineResponse, Status>>,
-    /// Answers that arrived while the test waited for another.
+    /// Answers that arrived while the test was waiting for a different answer.
     answers: HashMap<u64, Answer>,
     closing: bool,
 }
@@ -89,7 +90,7 @@ impl Calls {
         self.requests.send(PipelineRequest { calls: calls.into_iter().collect() }).await.unwrap();
     }
 
-    /// Takes the next message.
+    /// Reads the next message from the stream.
     async fn next(&mut self) -> Result<Option<()>, Status> {
         let Some(response) = within("an answer", self.responses.next()).await.transpose()? else { return Ok(None) };
         self.closing |= response.closing;
@@ -99,7 +100,7 @@ impl Calls {
         Ok(Some(()))
     }
 
-    /// The answer to one call.
+    /// Waits for the answer to the call `id`.
     async fn answer(&mut self, id: u64) -> Answer {
         loop {
             if let Some(answer) = self.answers.remove(&id) {
@@ -109,7 +110,7 @@ impl Calls {
         }
     }
 
-    /// Makes one call.
+    /// Sends one call and waits for its answer.
     async fn ask(&mut self, id: u64, one: Call) -> Answer {
         self.send([call(id, one)]).await;
         self.answer(id).await
@@ -147,7 +148,8 @@ fn driven(
     tokio_stream::wrappers::ReceiverStream::new(responses).boxed()
 }
 
-/// Returns the message, or its status as an error if the message ends the stream.
+/// Returns the message unchanged. If the message ends the stream, returns its status as an error
+/// instead.
 fn ended(response: PipelineResponse) -> Result<PipelineResponse, Status> {
     match response.end {
         Some(end) => Err(from_message(end)),
@@ -186,8 +188,8 @@ async fn queued(node: &mut Raw, length: u64) {
     .await;
 }
 
-/// Starts a node. Returns it with a claim that holds `l`, and a second session that can wait for
-/// `l`.
+/// Starts a node. Returns the cluster, a client, a claim that holds the lock `l`, and a second
+/// session that can wait for `l`.
 async fn held() -> (TestCluster, Raw, Claim, u64) {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
@@ -230,7 +232,8 @@ async fn pipelined_calls_get_the_same_answers_as_unary_calls(way: Way) {
     assert!(!node.owns("m", token).await.unwrap());
     let Answer::Campaign(won) = calls.ask(7, Call::Campaign(campaign("e", bob))).await else { panic!("campaign") };
     assert!(won.claim.unwrap().owner);
-    // A waiting acquire is answered when it is granted, after calls that were sent later.
+    // A waiting acquire is answered only when the lock is granted, so calls that were sent later
+    // are answered first.
     calls.send([wait(8, bob), call(9, Call::Put(put("k", "v")))]).await;
     assert!(matches!(calls.answer(9).await, Answer::Put(_)));
     queued(&mut node, 1).await;
@@ -238,7 +241,7 @@ async fn pipelined_calls_get_the_same_answers_as_unary_calls(way: Way) {
     let Answer::Acquire(granted) = calls.answer(8).await else { panic!("acquire") };
     assert_eq!(granted.claim.unwrap().session_id, bob);
     // Over gRPC, a client that closes its sending side still gets its pending answers. A link can't
-    // be half closed, so skip the rest there.
+    // be half closed, so skip the rest of the test for links.
     if let Way::Link = way {
         return;
     }
@@ -295,7 +298,7 @@ async fn an_invalid_message_ends_the_stream(way: Way) {
         let status = calls.end().await;
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
-    // The stream's calls have ended with it, but the connection is still open.
+    // Ending the stream has ended its calls too, but the connection is still open.
     queued(&mut node, 0).await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send((1..=CALLS_PER_MESSAGE_MAX).map(cancel)).await;
@@ -356,7 +359,7 @@ async fn large_answers_and_unknown_calls_are_redirected_to_grpc(way: Way) {
     assert_eq!(calls.answer(2).await, Answer::Alone(PipelineAlone {}));
     let small = calls.ask(2, Call::Range(get("small"))).await;
     assert!(matches!(small, Answer::Range(_)));
-    // Many small answers together exceed one message, and all arrive.
+    // These small answers together don't fit into one message, but all of them must arrive.
     calls.send((3..100).map(|id| call(id, Call::Range(get("small"))))).await;
     for id in 3..100 {
         let Answer::Range(range) = calls.answer(id).await else { panic!("call {id}") };

@@ -1,5 +1,5 @@
 //! Valid requests whose preconditions fail: dead sessions, stale or foreign tokens, compacted or
-//! future revisions. Each gets its typed error and changes nothing.
+//! future revisions. Each request gets a specific typed error and changes nothing.
 
 use ringfence_harness::{
     TestCluster,
@@ -63,7 +63,7 @@ async fn tokens_that_are_stale_or_foreign() {
         let resign = ElectionResignRequest { name, session_id, token };
         refused("resigning", node.election.resign(resign).await, Code::FailedPrecondition, reason);
     }
-    // Under a stale token, or a token of another lock, nothing is written.
+    // Nothing is written with a stale token, or with a token of another lock.
     for (lock, token) in [("l", stale), ("other", held.token), ("l", held.token + 1000)] {
         let compare = Compare { key: bytes(lock), target: Some(compare::Target::Holds(token)), ..Default::default() };
         let then = vec![TxnOp { op: Some(txn_op::Op::Put(put("guarded", "x"))) }];

@@ -68,7 +68,7 @@ async fn a_candidate_without_a_priority_keeps_its_place() {
     assert_eq!(refused, (Code::InvalidArgument, "INVALID_ARGUMENT".into()));
 }
 
-/// With `--nocapture` it prints how long the election had no leader.
+/// With `--nocapture`, this test prints how long the election had no leader.
 #[tokio::test]
 async fn each_hand_over_goes_to_the_better_candidate() {
     let cluster = TestCluster::of(TestCluster::steady(3)).await;

@@ -1,4 +1,4 @@
-//! Bad input: each kind has its typed answer, and changes nothing.
+//! Each kind of bad input gets a specific typed error, and changes nothing.
 
 use ringfence_harness::{
     TestCluster,
@@ -140,8 +140,9 @@ async fn a_write_with_an_unknown_outcome_is_never_reported_as_unavailable() {
     let cluster = TestCluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     cluster.node(leader).pause().await.unwrap();
-    // Call `Put` as a streaming method, to see the response begin before its outcome. Once a
-    // response has begun, no gRPC library retries the call, even if the connection breaks.
+    // Call `Put` as a streaming method, so that the test sees the response's headers before the
+    // write's outcome is known. Once a response has begun, no gRPC library retries the call, even
+    // if the connection breaks.
     let mut grpc = Grpc::new(cluster.raw(follower).channel);
     grpc.ready().await.unwrap();
     let key = Request::new(bytes::Bytes::from_static(b"\x0a\x01k"));

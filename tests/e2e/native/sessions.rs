@@ -13,7 +13,8 @@ async fn renewal_keeps_a_session_alive_and_expiry_deletes_its_keys() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let id = node.open(60_000).await.unwrap();
-    // The short TTL must still outlast two disk syncs: the session's opening and the first put.
+    // The short TTL must still outlast two disk syncs: one to open the session, and one for the
+    // first put.
     let short = node.open(3000).await.unwrap();
     for session_id in [short, id] {
         let key = format!("bound/{session_id}");

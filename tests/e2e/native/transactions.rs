@@ -1,5 +1,6 @@
-//! What feature level 2 gives native clients: nested transactions, comparisons over ranges, sorted
-//! ranges, moving a key to another session, and resizing a semaphore while it is held.
+//! The features that feature level 2 adds for native clients: nested transactions, comparisons over
+//! ranges, sorted ranges, moving a key to another session, and resizing a semaphore while it is
+//! held.
 
 use std::time::Duration;
 
@@ -41,8 +42,8 @@ async fn a_nested_transaction_compares_the_state_before_the_outer_one() {
     let (held, _, results) = inner(&again);
     assert!(!held && matches!(&results[..], [OpResult::Range(range)] if range.count == 1), "{results:?}");
 
-    // A nested and an outer transaction may not write the same key. The two branches of one
-    // transaction may, since only one of them runs.
+    // A nested transaction must not write a key that its outer transaction also writes. The two
+    // branches of one transaction may write the same key, since only one branch runs.
     let twice = Txn::new().then(Op::txn(Txn::new().then(Op::put("k", "1")))).then(Op::put("k", "2"));
     assert_eq!(kv.txn(twice).await.unwrap_err().kind(), "DUPLICATE_KEY");
     let either = Txn::new().then(Op::txn(Txn::new().then(Op::put("k", "1")).otherwise(Op::put("k", "2"))));

@@ -59,7 +59,8 @@ async fn a_cancelled_call_leaves_the_queue() {
     waiting(&cli, 0).await;
 }
 
-/// More waiting calls than the usual limit of 2048 concurrent calls on one connection.
+/// The number of waiting calls. It exceeds the usual limit of 2048 concurrent calls on one
+/// connection.
 const WAITERS: usize = 2100;
 
 #[tokio::test]

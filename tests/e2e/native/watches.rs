@@ -1,5 +1,6 @@
-//! The watch stream over raw gRPC: watches that start now, in the past or with a snapshot; several
-//! on one stream; filters; progress; and the errors when a watch can't continue.
+//! Tests the watch stream over raw gRPC. Covers watches that start now, in the past or with a
+//! snapshot, several watches on one stream, filters, progress reports, and the errors that end a
+//! watch.
 
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ impl Stream {
         self.send(Request::Create(watch(watch_id, prefix, start_revision))).await;
     }
 
-    /// The next message that isn't about progress.
+    /// Returns the next message that isn't a progress report.
     async fn next(&mut self) -> (u64, Response) {
         loop {
             let (id, response) = self.any().await;
@@ -115,7 +116,7 @@ async fn from_now_and_from_the_past() {
     let all = stream.events(2, 4).await;
     assert_eq!(all, [change(2, "w/a", "1"), change(4, "w/b", "3"), change(5, "w/c", "4"), (6, "w/a".into(), None)]);
 
-    // Starting in the future is no error: nothing comes until then.
+    // A watch may start at a future revision. It gets no events until that revision is reached.
     let mut later = Stream::open(&mut node).await;
     later.create(7, "w/", 9).await;
     later.created(7).await;
@@ -197,7 +198,7 @@ async fn progress_and_cancelling() {
     let (1, Response::Progress(progress)) = stream.any().await else { panic!("no progress") };
     assert_eq!(progress.revision, 2, "nothing happened up to here");
 
-    // The server also sends progress unasked while nothing changes.
+    // While nothing changes, the server also sends progress reports without being asked.
     stream.send(Request::Create(WatchCreate { progress_interval_ms: 100, ..watch(2, "w/", 0) })).await;
     stream.created(2).await;
     let (2, Response::Progress(progress)) = stream.any().await else { panic!("no progress") };
@@ -277,8 +278,8 @@ async fn every_member_sends_the_same_events() {
     }
 }
 
-/// Deletes 1500 keys of 3000 bytes in one revision and returns that revision. Its events exceed the
-/// 4 MiB that a client accepts in one message.
+/// Deletes 1500 keys of 3000 bytes in one revision and returns that revision. That revision's
+/// events together exceed the 4 MiB that a client accepts in one message.
 async fn delete_long_keys(node: &mut Raw) -> u64 {
     for first in (0..1500).step_by(100) {
         let key = |index: usize| format!("w/{index:0>2998}");
@@ -314,7 +315,7 @@ async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
             if !part.more {
                 break;
             }
-            // Progress never runs ahead of the delivered events.
+            // A progress report never names a revision whose events haven't all been delivered.
             stream.send(Request::Progress(WatchProgressRequest {})).await;
         }
         assert_eq!(events.len(), 1500);

@@ -12,7 +12,7 @@ use ringfence_harness::{
     wait::{until, within},
 };
 
-/// Returns a CLI with its own home directory, where it keeps its tokens.
+/// Returns a CLI with its own home directory, where the CLI keeps its tokens.
 fn person(cluster: &TestCluster, home: &Path, name: &str) -> Cli {
     let home = home.join(name);
     std::fs::create_dir_all(&home).unwrap();
@@ -89,7 +89,7 @@ async fn roles_are_switched_on_enforced_and_switched_off_with_the_machine_token(
     assert_eq!(bob.fails(1, &["kv", "put", "app/b", "1", "--session", session]).await["error"], "SESSION_FOREIGN");
     holder.kill().await.unwrap();
 
-    // No secret is in the replicated log, which backups are made of, or in the servers' output.
+    // No secret appears in the replicated log (the source of backups), or in the servers' output.
     let token = bob.text(&["login", "bob", "--password-file", &of_bob, "--out", "-"]).await;
     let mut written = Vec::new();
     for node in cluster.nodes() {
@@ -102,8 +102,8 @@ async fn roles_are_switched_on_enforced_and_switched_off_with_the_machine_token(
         assert!(!is_written(secret), "{secret}");
     }
 
-    // Revoking a right ends the watches that need it, and changing a password invalidates its
-    // tokens.
+    // Revoking a right ends the watches that need it, and changing a password invalidates that
+    // user's tokens.
     let own = Client::builder(cluster.endpoints()).credentials(Credentials::token(&token)).build().unwrap();
     let mut watcher = own.watch(WatchOptions::prefix("app/")).await.unwrap();
     alice.text(&["user", "revoke", "bob", "app"]).await;
@@ -170,7 +170,7 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
         alice.kv().put(key, "v").await.unwrap();
     }
 
-    // Each member counts the keys separately, and starts only a little after access control is
+    // Each member counts the keys on its own, and starts counting shortly after access control is
     // turned on.
     for id in cluster.ids() {
         let address = cluster.node(id).client_address();
@@ -215,8 +215,8 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
     std::fs::write(&password, "wonderland").unwrap();
     let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
     person(&former, place.path(), "alice").text(&switch_on).await;
-    // Move the saved token to the new cluster's address, as if that cluster had taken over the old
-    // one's.
+    // Move the saved token to the file for the new cluster's address, as if the new cluster had
+    // taken over the old cluster's address.
     let kept = |cluster: &TestCluster| {
         place.path().join("alice/.config/ringfence/tokens").join(cluster.node(1).client_address())
     };
@@ -251,7 +251,7 @@ async fn users_change_their_own_passwords_by_giving_the_current_one() {
     let by = |present| [&change[..], &["--present-password-file", present]].concat();
     assert_eq!(bob.fails(1, &by(&of_alice)).await["error"], "UNIDENTIFIED");
     bob.text(&by(&of_bob)).await;
-    // The old password's token is now invalid, and bob has a new one.
+    // The token that bob got with his old password is now invalid, and he has a new token.
     bob.text(&["kv", "put", "app/a", "1"]).await;
     assert_eq!(bob.fails(1, &["login", "bob", "--password-file", &of_bob]).await["error"], "UNIDENTIFIED");
     alice.text(&["user", "password", "bob", "--password-file", &of_bob]).await;

@@ -11,7 +11,7 @@ use ringfence_harness::{
 };
 use serde_json::Value;
 
-/// The whole lines of a file; the last one may be half written.
+/// Parses the complete lines of a file. The last line is skipped if it is only half written.
 fn lines(path: &Path) -> Vec<Value> {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let whole = text.rfind('\n').map_or("", |end| &text[..end]);
@@ -60,7 +60,7 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
     .await;
     assert_eq!(transfers, TURNS);
 
-    // A member that dies before it writes its lines writes them after its restart.
+    // If a member dies before it has written its audit lines, it writes them after its restart.
     for _ in 0..TURNS {
         let leader = cluster.leader().await;
         hold("killed").await;

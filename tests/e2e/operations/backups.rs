@@ -1,5 +1,5 @@
-//! A backup of a running cluster becomes a new cluster: it has every write acknowledged before the
-//! backup, repeats no fencing token, and keeps all sessions.
+//! Restores the backup of a running cluster into a new cluster. The new cluster has every write
+//! that was acknowledged before the backup, repeats no fencing token, and keeps all sessions.
 
 use std::{
     fs,
@@ -21,10 +21,10 @@ use tempfile::TempDir;
 use tokio_stream::StreamExt;
 
 const TTL_MS: u64 = 60_000;
-/// The minimum revision jump, unless the operator sets one.
+/// By default, a restore raises the revision by at least this much.
 const JUMP: u64 = 1_000_000_000;
 
-/// Runs `ringfenced` to its end, without this process's `RINGFENCE*` variables.
+/// Runs `ringfenced` until it exits, without this process's `RINGFENCE*` variables.
 async fn ringfenced(arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::new(binaries::server());
     for (name, _) in std::env::vars_os() {
@@ -87,7 +87,8 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     assert_eq!(backup["bytes"].as_u64(), Some(fs::metadata(&file).unwrap().len()));
     assert_eq!(cli.object(&["backup", "inspect", path(&file)]).await, backup);
     assert!(!file.with_extension("backup.partial").exists());
-    // The old cluster keeps running, and new tokens must exceed its later ones too.
+    // The old cluster keeps running after the backup. The new cluster's tokens must also exceed the
+    // tokens that the old cluster hands out in that time.
     load.progress(5).await;
     let last = takes_a_lock(&mut node, "later").await;
     node.put("after", "not in the backup").await.unwrap();
@@ -107,7 +108,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     let mut node = new.raw(1);
     assert_eq!(node.get("before").await.unwrap().as_deref(), Some("acknowledged"));
     assert_eq!(node.get("after").await.unwrap(), None);
-    // The session has its whole TTL, keeps its lock, and is renewed.
+    // After the restore, the session starts with its full TTL, keeps its lock, and can be renewed.
     let session = node.session.describe(describe(holder)).await.unwrap().into_inner().session.unwrap();
     assert_eq!(session.ttl_ms, TTL_MS);
     assert!(node.owns("held", held.token).await.unwrap());
@@ -115,7 +116,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     let mut renewed = node.session.renew(tokio_stream::once(renewal)).await.unwrap().into_inner();
     let renewed = within("the renewal", renewed.next()).await.unwrap().unwrap();
     assert_eq!(renewed.renewals[0].ttl_ms, TTL_MS, "{renewed:?}");
-    // The restore drops waiters, which must ask again.
+    // The restore drops waiters, so they must request the lock again.
     assert_eq!(node.queue("held").await.unwrap().waiting, 0);
     assert!(takes_a_lock(&mut node, "fresh").await.token > last.token.max(revision + jump));
     // The old cluster's revisions are reported as compacted.
@@ -123,7 +124,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     assert_eq!(ringfence_harness::raw::refusal(node.kv.range(old).await).1, "REVISION_COMPACTED");
 
     grow_to_three(&mut new).await;
-    // The restored member is now one of three, and restarts from its data like any other.
+    // The restored member is now one of three, and restarts from its data like any other member.
     new.node(1).kill().await.unwrap();
     until("the other two to go on", async || new.raw(2).put("without", "the founder").await).await;
     new.revive(1).await;
@@ -215,7 +216,8 @@ async fn existing_files_and_data_are_not_replaced() {
     assert_ne!(second["revision"], first["revision"]);
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
 
-    // A restore also refuses a directory that isn't empty, and the old cluster's name.
+    // A restore also refuses a directory that isn't empty, and refuses to reuse the old cluster's
+    // name.
     let (new, _) = restored(&file).await;
     let config = path(new.node(1).config()).to_owned();
     let again = ringfenced(&["restore", path(&file), "--config", &config]).await;

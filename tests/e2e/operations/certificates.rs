@@ -76,7 +76,7 @@ fn openssl(directory: &Path, commands: &[&str]) -> bool {
     true
 }
 
-/// A typical beginner's mistake in a certificate, and the words that the error message must
+/// A certificate with a typical beginner's mistake, and the words that the error message must
 /// contain.
 struct Attempt {
     name: &'static str,
@@ -131,7 +131,7 @@ async fn certificates_made_by_openssl_are_refused_with_what_they_lack() {
         assert_eq!(code, Some(2), "{said}");
         assert!(said.contains("peer_tls_cert") && words.iter().all(|word| said.contains(word)), "{name}: {said}");
     }
-    // The CLI reports the same problem with its own certificate, before it connects.
+    // The CLI reports the same problem if its own certificate has it, before it connects.
     let arguments = ["--cacert", &path("root.crt"), "--cert", &path("old.crt"), "--cert-key", &path("old.key")];
     let failure = Cli::plain("https://127.0.0.1:1").fails(2, &[&arguments[..], &["kv", "get", "k"]].concat()).await;
     let message = failure["message"].as_str().unwrap_or_default();

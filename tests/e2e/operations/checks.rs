@@ -88,7 +88,7 @@ async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and
     let (directory, new) = (cluster.node(1).data(), TestCluster::prepare(Cluster::builder().name("new").nodes(1)));
     let database = directory.join("log").join("db");
     // Overwrite a page in each segment. sled then skips the rest of the segment, and panics when it
-    // needs a page from there.
+    // needs a page from the skipped part.
     let mut bytes = fs::read(&database).unwrap();
     bytes.chunks_exact_mut(2 << 20).for_each(|segment| segment[1 << 20..][..4096].fill(0xff));
     fs::write(&database, bytes).unwrap();

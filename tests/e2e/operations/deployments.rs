@@ -1,5 +1,5 @@
 //! The deployment files for containers: the server accepts their settings, and their health check
-//! reports readiness.
+//! reports whether the server is ready.
 
 use std::{
     fs,
@@ -16,7 +16,7 @@ fn file(name: &str) -> PathBuf {
 }
 
 /// Returns the server's variables in a file, written as `NAME: value` or
-/// `{name: NAME, value: "value"}`. The first occurrence counts.
+/// `{name: NAME, value: "value"}`. If a variable occurs more than once, the first value is used.
 fn variables(name: &str) -> Vec<(String, String)> {
     // A backslash continues a string on the next line.
     let text =
@@ -56,8 +56,8 @@ async fn the_server_accepts_the_deployment_settings() {
     }
 }
 
-/// Runs the Kubernetes manifest's script at index `number` as the pod would, with `data` as its
-/// data directory.
+/// Runs the Kubernetes manifest's script at index `number` as the pod would, with `data` as the
+/// pod's data directory.
 async fn run_in_pod(number: usize, pod: &str, data: &Path, restore: &str) -> Output {
     let text = fs::read_to_string(file("kubernetes/ringfence.yaml")).unwrap();
     let script = text.split("            - |\n").nth(number + 1).unwrap();

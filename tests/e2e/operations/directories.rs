@@ -15,7 +15,7 @@ use tokio::{
     process::Command,
 };
 
-/// The service's user id, for runs in which the test may switch users.
+/// The user id that the service runs as. It is used only if the test has the right to switch users.
 const SERVICE: u32 = 7601;
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
@@ -27,7 +27,7 @@ fn new_cluster() -> TestCluster {
 async fn restore(cluster: &TestCluster, backup: &str, input: Stdio) -> Output {
     let mut command = Command::new(binaries::server());
     command.args(["restore", backup, "--config"]).arg(cluster.node(1).config()).stdin(input).kill_on_drop(true);
-    // These files will exist only when the server starts, and a restore must not need them.
+    // These files don't exist until the server is started, so a restore must not need them.
     command.args(["--client-tls-cert", "/nowhere/cert", "--client-tls-key", "/nowhere/key"]);
     within("the restore to end", command.output()).await.unwrap()
 }

@@ -1,4 +1,4 @@
-//! Logins by password, and what users may do with the leases of others, by each protocol.
+//! Password logins, and what a user may do with another user's leases, in each protocol.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -23,8 +23,8 @@ use tonic::{Code, Request, Status, transport::Channel};
 const PASSWORD: &str = "secret";
 const LEASE: i64 = 0x77;
 
-/// Enforces rules: each user may do everything with keys that begin with its name and a slash, and
-/// `root` may do everything.
+/// Turns on access rules. Each user may do everything with the keys under `USERNAME/`, and `root`
+/// may do everything with all keys.
 async fn enforce(cluster: &TestCluster, users: &[&str]) {
     let access = cluster.client().await.access();
     for name in [&["root"], users].concat() {
@@ -117,8 +117,8 @@ async fn no_protocol_binds_anything_to_the_lease_of_another_user() {
     assert_eq!(renew(&channel, &alice).await.unwrap(), 60);
 }
 
-/// After a restart each etcd client logs in once per stream. A client whose login is refused may
-/// give up its watches.
+/// After a server restart, each etcd client logs in once per stream. A client whose login is
+/// refused might abandon its watches, so no login may be refused.
 #[tokio::test]
 async fn clients_that_log_in_together_all_get_a_token() {
     let cluster = TestCluster::start(1).await;

@@ -1,4 +1,4 @@
-//! Tasks of operators: start, stop, secure, monitor, resize, back up and restore.
+//! What operators do with a cluster: start, stop, secure, monitor, resize, back up and restore it.
 
 mod access;
 mod audit;

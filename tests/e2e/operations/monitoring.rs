@@ -19,7 +19,7 @@ async fn says(cluster: &TestCluster, id: u64, code: u16) -> http::Answer {
     .await
 }
 
-/// Checks that a node is alive but not ready, and names the missing leader as the reason.
+/// Checks that a node is alive but not ready, and that it gives the lack of a leader as the reason.
 async fn without_a_leader(cluster: &TestCluster, id: u64) {
     let answer = says(cluster, id, 503).await;
     assert!(answer.body.contains("no leader"), "{answer:?}");
@@ -125,8 +125,8 @@ fn sample(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
-/// Returns the metric families in `text`. Checks that each follows Prometheus' text format: help,
-/// type, then samples.
+/// Returns the metric families in `text`. Checks that each family follows Prometheus' text format:
+/// help, type, then samples.
 fn families(text: &str) -> BTreeSet<&str> {
     assert!(text.ends_with('\n'), "{text}");
     let mut names = BTreeSet::new();
@@ -154,14 +154,15 @@ fn families(text: &str) -> BTreeSet<&str> {
     names
 }
 
-/// The names that the manual lists: in the first column of a table, between backquotes.
+/// Returns the metric names that the manual lists. They are in backticks in the first column of its
+/// tables.
 fn documented() -> BTreeSet<String> {
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md")).unwrap();
     let names = manual.lines().filter_map(|line| line.strip_prefix("| `ringfence_")?.split_once('`'));
     names.map(|(name, _)| format!("ringfence_{name}")).collect()
 }
 
-/// Starts a cluster and runs some load of every kind. Returns it with the leader's metrics.
+/// Starts a cluster and runs some load of every kind. Returns the cluster and the leader's metrics.
 async fn busy() -> (TestCluster, String) {
     let cluster = TestCluster::of(TestCluster::steady(3).http().tls()).await;
     let leader = cluster.leader().await;
@@ -198,7 +199,7 @@ async fn the_metrics_are_those_that_the_manual_names() {
     assert_eq!(families(&figures), documented().iter().map(String::as_str).collect());
 }
 
-/// A file of `cluster/monitoring`.
+/// Reads a file from `cluster/monitoring`.
 fn monitoring(name: &str) -> String {
     fs::read_to_string(format!("{}/../../cluster/monitoring/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
@@ -270,7 +271,7 @@ async fn the_leader_reports_the_members_that_it_cannot_reach() {
     reachable("1").await;
 }
 
-/// Asks a node's client port, as monitors of etcd do.
+/// Sends a GET to a node's client port, as monitoring tools for etcd do.
 async fn ask_etcd(cluster: &TestCluster, id: u64, path: &str) -> (u16, String) {
     let answer = http::ask(cluster.node(id).client_address(), "GET", path).await.unwrap();
     (answer.code, answer.body)
@@ -289,7 +290,7 @@ async fn a_member_without_a_leader_is_unhealthy_and_alive() {
         other => Err(other),
     })
     .await;
-    // A liveness probe must pass, so that it doesn't restart this member.
+    // The liveness probe must still pass, or a supervisor would restart this member.
     assert_eq!(ask_etcd(&cluster, leader, "/health?serializable=true").await, healthy);
 }
 
@@ -321,7 +322,7 @@ async fn livez_and_readyz_run_the_checks_of_etcd() {
     assert_eq!(asked("/readyz/linearizable_read").await.0, 503);
 }
 
-/// The series that the alerts in etcd's own repository compare.
+/// The metric series that etcd's official alert rules use.
 const ETCD_ALERTS: [&str; 12] = [
     "etcd_server_has_leader",
     "etcd_server_leader_changes_seen_total",
@@ -369,7 +370,7 @@ async fn alerts_for_etcd_find_their_series_with_true_values() {
 #[tokio::test]
 async fn slow_writes_are_logged_with_a_breakdown_of_their_time() {
     // Use two members. With three, the followers could commit the write before the leader's own
-    // sync is done, and the log line would lack its duration.
+    // sync is done, and the log line would lack that sync's duration.
     let cluster = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
     let leader = cluster.leader().await;
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).map(|id| cluster.node(id)).collect();
@@ -443,7 +444,7 @@ async fn the_monitoring_port_serves_nothing_else() {
     assert_eq!(get(&cluster, 1, "/livez").await.body, "ok\n");
 }
 
-/// How many ports a process listens on, by the kernel's own tables.
+/// How many ports a process listens on, according to the kernel's own tables.
 fn listening(pid: i32) -> usize {
     let links = fs::read_dir(format!("/proc/{pid}/fd")).unwrap();
     let open: BTreeSet<String> = links

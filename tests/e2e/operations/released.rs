@@ -65,8 +65,8 @@ fn assert_same_keys(commit: &str, keys: &[Value]) {
     }
 }
 
-/// Checks that the cluster has the data of the feature level 1 sample. New tokens must be greater
-/// than `revision`.
+/// Checks that the cluster has the data of the sample that was recorded at feature level 1. New
+/// tokens must be greater than `revision`.
 async fn answers_with_the_same(cluster: &TestCluster, revision: u64) {
     let cli = Cli::of(cluster);
     let keys = cli.objects(&["kv", "list"]).await;
@@ -113,7 +113,7 @@ async fn a_directory_and_a_backup_of_level_2() {
     }
 }
 
-/// Reads a node in the form of `nodes.jsonl`.
+/// Reads a ZooKeeper node, and returns it in the format of `nodes.jsonl`.
 async fn node(zk: &mut Zk, path: &str) -> Value {
     let Ok(Response::Data(data, stat)) = zk.call(get(path, false)).await else { panic!("{path} can't be read") };
     let Ok(Response::Acl(acl, _)) = zk.call(Request::GetAcl { path: path.into() }).await else { panic!("{path}") };

@@ -1,5 +1,5 @@
-//! Rescues by restore: a sole survivor's data become a new cluster, its other members join by
-//! themselves, and no restore repeats a token.
+//! Rescuing a cluster with a restore. The data of the only surviving member become a new cluster,
+//! the other members join that cluster by themselves, and no restore repeats a token.
 
 use std::{fs, path::Path};
 
@@ -127,7 +127,7 @@ async fn voters_are(cluster: &TestCluster, id: u64, expected: &[u64]) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn listed_members_become_voters_by_themselves_and_added_ones_do_not() {
     let mut cluster = TestCluster::prepare(TestCluster::steady(3).name("restored"));
-    // Even if it starts too early, an empty member founds nothing.
+    // An empty member doesn't create a cluster of its own, even if it starts before the restore.
     cluster.node(2).spawn().unwrap();
     let (code, said) = restore(&cluster, BACKUP, &[]).await;
     assert_eq!(code, Some(0), "{said}");

@@ -1,5 +1,5 @@
 //! A cluster grows, shrinks and has members replaced while clients work. No acknowledged write is
-//! lost, and every change that is reported was made.
+//! lost, and every membership change that is reported as done was really made.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn voters(response: &ClusterMembersResponse) -> Vec<(u64, bool)> {
     response.members.iter().map(|member| (member.node_id, member.voter)).collect()
 }
 
-/// Waits until a node has applied what another one has committed by now.
+/// Waits until the node `id` has applied everything that the node `with` has committed so far.
 async fn caught_up(cluster: &TestCluster, id: u64, with: u64) {
     let goal = cluster.raw(with).status().await.unwrap().committed_index;
     until("the new one to have caught up", async || {
@@ -75,7 +75,8 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     cluster.retire(dead).await.unwrap();
     load.progress(TURNS).await;
 
-    // Remove the leader itself. The other two continue while its process still runs.
+    // Remove the leader itself. The other two members continue, although the removed leader's
+    // process is still running.
     let leader = cluster.leader().await;
     let mut old = cluster.raw(leader);
     old.cluster.remove(ClusterRemoveRequest { node_id: leader, force: false }).await.unwrap();
@@ -106,7 +107,8 @@ fn gone(status: tonic::Status) -> Result<(), tonic::Status> {
     if unknown { Ok(()) } else { Err(status) }
 }
 
-/// Follows docs/operations.md, after the log that the new member would need is purged.
+/// Follows the steps in docs/operations.md, at a time when the log entries that the new member
+/// would need have already been purged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_whose_disk_is_lost_is_replaced() {
     let builder = Cluster::builder().nodes(3).setting("snapshot_entries", 100).setting("keep_entries", 20);
@@ -145,7 +147,8 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     .await;
     load.progress(TURNS).await;
 
-    // The new member restarts from its own disk as a voter, and the quorum below needs its vote.
+    // The new member restarts from its own disk as a voter, and the next writes need its vote for a
+    // quorum.
     cluster.node(new).kill().await.unwrap();
     cluster.revive(new).await;
     let founder = cluster.ids()[0];
@@ -236,8 +239,8 @@ async fn one_grows_to_five_and_shrinks_while_a_lock_is_held() {
     cli.text(&["cluster", "remove", &learner.to_string()]).await;
     cluster.retire(learner).await.unwrap();
 
-    // Keep member 1, since the clients know no other address. Remove each of the others while it
-    // leads.
+    // Keep member 1, since the clients know no other address. Make each of the other members the
+    // leader, and then remove it.
     for _ in 0..2 {
         let leader = others(&cluster, &[1])[0];
         lead(&cluster, &cli, leader).await;

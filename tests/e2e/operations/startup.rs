@@ -1,6 +1,6 @@
 //! Startup failures. The server says what is wrong and what to do, exits with a specific code, and
-//! changes nothing. Code 2 means a wrong command line or configuration; 3 means a problem with its
-//! surroundings.
+//! changes nothing. Code 2 means a wrong command line or configuration. Code 3 means a problem in
+//! the server's environment, such as its ports or its data directory.
 
 use std::{
     fs,
@@ -16,8 +16,8 @@ const CONFIGURATION: i32 = 2;
 /// The exit code when the configuration is valid, but the server can't start.
 const REFUSED: i32 = 3;
 
-/// Checks that a server with this configuration ends with this exit code and says all of these
-/// words.
+/// Checks that a server with this configuration exits with `code`, and that its output contains all
+/// of `words`.
 async fn refuses(config: &Path, code: i32, words: &[&str]) {
     let (ended, said) = binaries::run_server(&["--config", config.to_str().unwrap()]).await;
     assert_eq!(ended, Some(code), "it said: {said}");
@@ -136,7 +136,8 @@ async fn a_log_record_that_was_damaged() {
     for index in 0..20 {
         node.put(&format!("k{index}"), &format!("{marked} {index:02}")).await.unwrap();
     }
-    // Kill the node: a graceful stop might write a snapshot, and leave the log unread.
+    // Kill the node: a graceful stop might write a snapshot, and the next start then wouldn't read
+    // the log.
     cluster.node(1).kill().await.unwrap();
     let mut damaged = 0;
     for path in files(cluster.node(1).data()) {
@@ -192,8 +193,8 @@ async fn a_snapshot_that_is_torn() {
     }
 }
 
-/// Starts the node. If it starts, checks that it has all `written` keys. Otherwise returns true and
-/// its error output.
+/// Starts the node. If it starts, checks that it has all `written` keys. If it refuses to start,
+/// returns true and the node's error output.
 async fn attempt_or_run(cluster: &TestCluster, written: u64) -> (bool, String) {
     match cluster.start_node(1).await {
         Ok(()) => {

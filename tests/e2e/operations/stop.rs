@@ -106,8 +106,8 @@ async fn a_second_signal_ends_a_server_at_once() {
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         cluster.node(id).pause().await.unwrap();
     }
-    // Both signals are pending when the process resumes, so the stop can't finish before the
-    // second.
+    // Both signals are pending when the process resumes, so the graceful stop can't finish before
+    // the second signal arrives.
     let node = cluster.node(leader);
     node.pause().await.unwrap();
     let process = node.process().unwrap();

@@ -1,4 +1,4 @@
-//! TLS on both ports: what works with it, and who is refused.
+//! TLS on both ports: what works with it, and which clients and peers are refused.
 
 use std::{
     net::{Ipv4Addr, TcpListener},
@@ -111,7 +111,7 @@ async fn clients_that_are_not_trusted_are_refused_and_told_why() {
     let client = impatient(cluster.endpoints(), given);
     assert!(client.kv().get("never").await.unwrap().is_none(), "nobody that was refused has done anything");
     assert_eq!(cluster.raw(1).status().await.unwrap().revision, 1);
-    // Each refusal is in the log of a node.
+    // The nodes log the refused handshakes.
     let logs: String = cluster.nodes().iter().map(|node| node.log_tail(1000)).collect();
     assert!(logs.contains("a TLS handshake was refused"), "{logs}");
 }
@@ -170,7 +170,8 @@ async fn a_server_may_have_tls_and_ask_for_no_certificate() {
     until("a write", async || client.kv().put("k", "v").await).await;
 }
 
-/// Asks a member's peer port for its identity, as a member of this cluster or of another.
+/// Asks a member's peer port for the member's identity. The caller poses as a member of the cluster
+/// `cluster_id`.
 async fn ask_peer(address: &str, group: Option<Group>, cluster_id: u64) -> Result<(), Status> {
     let channel = match group {
         Some(group) => tls::channel(address, group),

@@ -56,14 +56,16 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
     }
     client.kv().put("a", "1").await.unwrap();
 
-    // First both CAs are trusted, then the certificates change, one member after the other.
+    // First make the members trust both CAs. Then replace the certificates, one member after the
+    // other.
     fs::write(own.join("ca.pem"), format!("{old}{new}")).unwrap();
     for id in 1..=3 {
         is_served(&cluster, id, kept.path()).await;
     }
     for (id, name) in [(1, "node1"), (2, "node2"), (3, "node3")] {
         replace(place.path(), &own, name);
-        // A client that knows only the new CA is served, so the node uses its new certificate.
+        // A client that knows only the new CA is served, which proves that the node uses its new
+        // certificate.
         is_served(&cluster, id, place.path()).await;
     }
     replace(place.path(), &own, "client");
@@ -83,7 +85,8 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
         .await;
     }
 
-    // A restarted member knows only the new CA, and it and the others still reach each other.
+    // A restarted member trusts only the new CA, and can still communicate with the other members
+    // in both directions.
     let leader = cluster.leader().await;
     cluster.node(leader).kill().await.unwrap();
     // A write in flight to the killed leader may be lost.

@@ -261,7 +261,7 @@ async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
         let builder = Cluster::builder().nodes(1).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint);
         let cluster = TestCluster::of(builder.environment(name, value)).await;
         put(cluster.node(1).client_address(), &header(TRACE, true)).await;
-        // If neither counter includes a span, none was created, so none can arrive later.
+        // If both counters are 0, no span was created, so no span can arrive later.
         let figures = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
         for outcome in ["sent", "dropped"] {
             let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");

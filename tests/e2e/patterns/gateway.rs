@@ -25,7 +25,7 @@ pub fn terminate(child: &Child) {
     kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
 }
 
-/// Reads up to `end`, or to the end of the stream.
+/// Reads until the text `end` has arrived, or until the stream closes.
 pub async fn read_to(stream: &mut TcpStream, end: &str) -> String {
     let mut text = String::new();
     while !text.ends_with(end) {
@@ -35,7 +35,8 @@ pub async fn read_to(stream: &mut TcpStream, end: &str) -> String {
     text
 }
 
-/// Writes to one end, and returns what the other end reads up to `end`.
+/// Writes `text` to the socket `from`, and returns what the socket `to` reads, up to the text
+/// `end`.
 pub async fn relay(from: &mut TcpStream, text: &str, to: &mut TcpStream, end: &str) -> String {
     from.write_all(text.as_bytes()).await.unwrap();
     let read = read_to(to, end).await;
@@ -114,7 +115,7 @@ impl Gateway {
         .await;
     }
 
-    /// Sends the start of a request, and returns the client's end and the service's.
+    /// Sends the start of a request, and returns the client's socket and the service's socket.
     pub async fn connect(&self, request: &str, service: &TcpListener) -> (TcpStream, TcpStream) {
         let attempt = async || {
             let mut client = TcpStream::connect(&self.address).await.unwrap();

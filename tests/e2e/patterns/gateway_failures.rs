@@ -1,5 +1,5 @@
-//! The gateway with dead addresses, early responses, silent sockets and outages, and during its own
-//! shutdown.
+//! How the gateway handles dead addresses, early responses, silent sockets, cluster outages and its
+//! own shutdown.
 
 use ringfence_harness::{
     TestCluster,

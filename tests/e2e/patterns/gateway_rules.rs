@@ -1,4 +1,5 @@
-//! The rules of a route: methods, tokens from a JWKS URL, limits for consumers, headers, the cache.
+//! The rules of a route: methods, tokens that are verified with keys from a JWKS URL, limits for
+//! consumers, headers, and the cache.
 
 use std::sync::{Arc, Mutex};
 
@@ -25,7 +26,7 @@ fn bearer(seed: u8, subject: &str, scope: &str) -> String {
     format!("Authorization: Bearer {signed}.{}", URL_SAFE_NO_PAD.encode(key(seed).sign(signed.as_bytes())))
 }
 
-/// Starts a service that answers with a text that the test can change, and allows caching it.
+/// Starts a service that answers with a cacheable text. The test can change the text.
 async fn document(text: &str) -> (String, Arc<Mutex<String>>) {
     let ((listener, address), text) = (listen().await, Arc::new(Mutex::new(text.to_owned())));
     let served = text.clone();

@@ -1,5 +1,5 @@
-//! A saga's run does its steps in order and undoes them in reverse. There is only one run for each
-//! id.
+//! A saga's run does its steps in order and, if it must undo them, does so in reverse order. There
+//! is only one run for each id.
 
 use std::time::Duration;
 

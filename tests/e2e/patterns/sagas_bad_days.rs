@@ -1,4 +1,5 @@
-//! Sagas with a full state, missing rights, quotas, an outage and a restored backup.
+//! How sagas cope with a state that has reached its size limit, missing rights, quotas, an outage
+//! and a restored backup.
 
 use std::time::Duration;
 

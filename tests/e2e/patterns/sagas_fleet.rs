@@ -1,4 +1,4 @@
-//! Deploys, waiting runs and ended runs leave a fleet of workers undisturbed.
+//! Deployments, waiting runs and finished runs must not disturb a fleet of workers.
 
 use std::{sync::Arc, time::Duration};
 

@@ -24,7 +24,8 @@ use crate::{
     step_service::{HELD, StepService},
 };
 
-/// Opens a shop with these steps, whose service is at `${AT}`.
+/// Sets up a `Shop` whose saga has these steps. In the steps, `${AT}` stands for the service's
+/// address.
 async fn open(steps: &str) -> (Shop, Arc<StepService>) {
     let file = format!("format = 2\nname = '{NAME}'\nversion = 1\nstep = [{steps}]");
     (Shop::with(&file).await, StepService::start(None).await)
@@ -76,7 +77,7 @@ async fn steps_get_the_input_and_results_and_a_status_refuses() {
     assert_eq!([&calls[2].body, &calls[3].body], [&format!("{all}}}"), &format!(r#"{all},"result":{{"ok":true}}}}"#)]);
     assert_eq!(events(&shop.saga("show", "1").await), "charge done, stock done, ship refused, stock done, charge done");
 
-    // A declined charge has no id, so there is nothing to delete.
+    // A declined charge has no id, so the undo has nothing to delete.
     service.answer("/charge", "402 Payment Required", "");
     shop.cli.fails(3, &["saga", "start", NAME, "2", input, "--wait"]).await;
     assert_eq!(service.paths("2"), ["/charge"]);
@@ -142,8 +143,8 @@ async fn a_signal_arrives_early_or_late_and_each_refusal_says_why() {
     }
     assert_eq!(post(&shop, "late/approval", "by=ada").await.0, 400);
 
-    // While there is no worker, a run that waits for a signal doesn't count as stuck. It does once
-    // it could continue.
+    // While there is no worker, a run that waits for a signal doesn't count as stuck. It counts as
+    // stuck once the signal has arrived, since only the missing worker then holds it up.
     terminate(&worker);
     within("the worker to end", worker.wait()).await.unwrap();
     assert_eq!(shop.saga("show", "late").await["stuck"], Value::Null);
@@ -186,7 +187,7 @@ async fn a_worker_that_stops_finishes_its_call() {
     terminate(&worker);
     let runs = ringfence_patterns::Runs::of(&shop.cluster.client().await, NAME).unwrap();
     until("the worker to leave", async || runs.workers().await.unwrap().pop_first().map_or(Ok(()), Err)).await;
-    // The call takes longer than the library's default grace.
+    // The call takes longer than the library's default grace period.
     tokio::time::sleep(Duration::from_secs(6)).await;
     service.answer("/render", "200 OK", "");
     assert!(within("the worker to end", worker.wait()).await.unwrap().success());

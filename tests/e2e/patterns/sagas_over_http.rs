@@ -180,7 +180,7 @@ async fn https_needs_a_trusted_certificate() {
     shop.shows("1", "error", "certificate").await;
     assert!(service.calls("1").is_empty());
 
-    // The TTL is longer than this test waits, so the next worker gets the runs only if this one
+    // The TTL is longer than this test waits, so the next worker gets the runs only if this worker
     // releases them.
     kill_process(Pid::from_raw(wary.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
     assert!(within("the worker to end", wary.wait()).await.unwrap().success());

@@ -10,7 +10,8 @@ use ringfence_harness::{
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tokio::process::Child;
 
-/// Logs its start and its end. `cat` returns only if standard input is empty.
+/// A script that logs its start and its end. It begins with `cat`, which checks that standard input
+/// is empty, and would block otherwise.
 const JOB: &str = r#"cat; trap 'echo end $RINGFENCE_TOKEN >>$RINGFENCE_SHARE; exit' TERM
 trap 'touch signalled' USR1
 echo start $RINGFENCE_TOKEN $$ $PPID $RINGFENCE_SHARES >>$RINGFENCE_SHARE
@@ -29,8 +30,8 @@ fn log(place: &Path, share: u32) -> String {
     fs::read_to_string(place.join(share.to_string())).unwrap_or_default()
 }
 
-/// Returns the token, process id, parent's id and number of shares of the command that runs for
-/// `share`.
+/// Returns what the command that runs for `share` has logged: its token, its process id, its
+/// parent's process id, and the number of shares.
 fn running(place: &Path, share: u32) -> Option<[u32; 4]> {
     let log = log(place, share);
     let numbers = log.lines().last()?.strip_prefix("start ")?.split(' ').map(|word| word.parse().unwrap());

@@ -1,4 +1,4 @@
-//! Services for the tests of sagas. They record each call, and misbehave as a test tells them.
+//! Fake services for the saga tests. They record each call, and misbehave when a test asks them to.
 
 use std::{
     collections::BTreeMap,
@@ -117,7 +117,7 @@ impl Scene {
         self.runs.start(id, &Order::default()).await.unwrap();
     }
 
-    /// Starts a run, and waits until it has met this fault.
+    /// Starts a run, and waits until the run has hit this fault.
     pub async fn start_into(&self, id: &str, step: &str, fault: Fault) {
         self.fault(id, step, fault);
         self.start(id).await;
@@ -153,8 +153,8 @@ impl Scene {
         self.shop.calls.lock().unwrap().iter().filter(|step| step.id() == id).cloned().collect()
     }
 
-    /// Returns the last segment of each idempotency key that the run's steps were called with,
-    /// without retries.
+    /// Returns the last segment of each idempotency key that the run's steps were called with.
+    /// Retries are left out.
     pub fn path(&self, id: &str) -> String {
         let calls = self.calls(id);
         let mut keys: Vec<_> = calls.iter().filter_map(|step| step.key().rsplit('/').next()).collect();

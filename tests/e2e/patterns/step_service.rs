@@ -76,7 +76,7 @@ impl StepService {
         self.calls.lock().unwrap().iter().filter(|call| call.headers["ringfence-run"] == run).cloned().collect()
     }
 
-    /// The paths that a run has called, without retries.
+    /// The paths that a run has called. Retries are left out.
     pub fn paths(&self, run: &str) -> Vec<String> {
         let mut paths: Vec<_> = self.calls(run).into_iter().map(|call| call.path).collect();
         paths.dedup();

@@ -28,7 +28,7 @@ fn sum(sum: u64, event: &RecordedEvent) -> u64 {
     sum + event.data::<u64>().unwrap()
 }
 
-/// Copies the data of each `Added` into the stream `parcels`.
+/// Returns a consumer that copies the data of each `Added` event into the stream `parcels`.
 fn packing(stock: &Streams) -> Consumer {
     stock.react("packing", |event, mut then| async move {
         if event.kind() == "Added" {
@@ -38,7 +38,7 @@ fn packing(stock: &Streams) -> Consumer {
     })
 }
 
-/// Waits until a stream ends with `last`, and returns its data.
+/// Waits until a stream ends with `last`, and returns the data of all the stream's events.
 async fn data_through(stock: &Streams, stream: &str, last: u64) -> Vec<u64> {
     until("the last reaction", async || {
         let events = stock.read(stream, 1).await.unwrap();
@@ -173,8 +173,8 @@ async fn failing_events_are_parked_and_later_ones_continue() {
             }
         });
         assert_eq!(data_through(&stock, cause, 4).await, [4]);
-        // The first version conflict is treated as a lost race, so it costs one extra call and no
-        // attempt.
+        // The first version conflict is treated as a lost race, so the handler is called once more,
+        // and that call doesn't count as an attempt.
         assert_eq!(calls.load(SeqCst), 10 + u32::from(cause == "version"));
         let parked = stock.parked(cause).await.unwrap();
         assert!(parked[0].why.contains(cause) && parked[1].why.contains("UTF-8"), "{parked:?}");

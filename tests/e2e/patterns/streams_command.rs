@@ -59,8 +59,8 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
         cli.text(&["stream", "append", "shop", "tea", kind]).await;
     }
     cli.fails(3, &words("stream parked shop mail")).await;
-    // Start each consumer with only one attempt left. That parks the first event, and would also
-    // park the second if an outage counted as an attempt.
+    // Start each consumer with only one attempt left. The first event fails and is therefore
+    // parked. The second event would be parked too, if an outage wrongly counted as an attempt.
     let streams = Streams::at(&cluster.client().await, "shop");
     let revisions: Vec<_> = streams.read("tea", 1).await.unwrap().iter().map(|event| event.revision()).collect();
     let begin_at = async |revision| {

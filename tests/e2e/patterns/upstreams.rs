@@ -75,7 +75,8 @@ async fn calls_go_evenly_to_ready_instances_and_prefer_their_zone() {
     a.close().await;
     eventually("Nobody", async || call(&bank, true).await).await;
     starting.set(Health::Ready);
-    // A caller that spins on refusals must not starve the watch on its thread.
+    // A caller that retries refused calls in a tight loop must not starve the watch task that runs
+    // on the same thread.
     let began = Instant::now();
     while call(&bank, true).await != "c:1" {
         assert!(began.elapsed() < PATIENCE);
@@ -106,8 +107,8 @@ async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
     eventually(Some(Health::Ready), health).await;
     client.locks().force_release(&lock, claim.token).await.unwrap();
     eventually(Some(Health::Ready), health).await;
-    // Wait until the registration knows its new claim, because it drains only a claim that it has
-    // seen confirmed.
+    // Wait until the registration knows its new claim, because closing the registration drains a
+    // claim only if the claim was confirmed.
     within("the new claim", a.published()).await.unwrap();
     a.close().await;
     eventually(["cut:1"], async || calls(&bank, 5, true).await.into_keys().collect::<Vec<_>>()).await;

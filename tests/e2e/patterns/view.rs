@@ -1,4 +1,4 @@
-//! A view shows the state at its revision.
+//! A view's contents match the cluster's state at the view's revision.
 
 use ringfence_client::{Client, Op, Txn, WatchItem, WatchOptions};
 use ringfence_harness::{
@@ -56,7 +56,8 @@ async fn a_view_keeps_its_contents_in_an_outage_and_catches_up() {
 async fn a_watcher_gets_progress_when_it_asks() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client().await;
-    // The first watches have links, and later ones use gRPC.
+    // The first watches run over links. Once the client's links are used up, later watches use
+    // gRPC.
     let mut watchers = Vec::new();
     for _ in 0..40 {
         watchers.push(client.watch(WatchOptions::key("quiet")).await.unwrap());

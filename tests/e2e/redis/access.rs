@@ -25,7 +25,7 @@ const WRITES: &str = "blpop l 0; brpop l 0; decr s; decrby s 1; del s; delex s; 
 const GET: &str = "\"return redis.pcall('get', 's')\"";
 const SET: &str = "\"return redis.pcall('set', 's', 2)\"";
 
-/// Switches roles on, and adds users with the password `secret`, each with its own role.
+/// Switches roles on, and adds users. Each user has the password `secret` and a role of its own.
 async fn roles_on(cluster: &TestCluster, users: &[(&str, &[&str])]) -> Cli {
     let (admin, file) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
     std::fs::write(&file, "secret").unwrap();

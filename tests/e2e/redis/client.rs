@@ -53,7 +53,7 @@ impl Redis {
         reply.strip_prefix(':').and_then(|number| number.parse().ok()).unwrap_or_else(|| panic!("{line}: {reply}"))
     }
 
-    /// Returns the next reply on one line, without the lengths of strings.
+    /// Returns the next reply, formatted as one line and without the length prefixes of strings.
     pub async fn reply(&mut self) -> String {
         within("a reply", self.read()).await.unwrap_or_else(|| CLOSED.to_owned())
     }

@@ -65,7 +65,7 @@ async fn a_member_without_a_majority_sends_its_clients_away() {
 async fn time_passes_in_an_idle_cluster_and_no_key_expires_early() {
     let cluster = TestCluster::of(cluster(3)).await;
     let mut redis = Redis::open(&cluster, cluster.follower().await).await;
-    // Nothing but these commands moves the clock, since no key or session exists.
+    // No key or session exists, so only these commands advance the state's clock.
     let (first, before) = (redis.ask("TIME").await, log_length(&cluster).await);
     until("a later time", async || Some(redis.ask("TIME").await).filter(|now| *now != first).ok_or(())).await;
     assert!(log_length(&cluster).await > before);
@@ -80,7 +80,8 @@ async fn time_passes_in_an_idle_cluster_and_no_key_expires_early() {
 #[tokio::test]
 async fn clients_that_poll_a_held_lock_add_no_entry() {
     let cluster = TestCluster::of(cluster(3)).await;
-    // Written without a session or a TTL, so that the leader has no reason to add entries itself.
+    // Write the key without a session or a TTL, so that the leader has no reason to add entries
+    // itself.
     cluster.raw(1).put("redis/0/k", "owner").await.unwrap();
     let mut pollers = Vec::new();
     for node in cluster.ids().into_iter().cycle().take(300) {

@@ -1,4 +1,5 @@
-//! Redis' protocol, with a minimal client. `scripts/redis` runs other people's libraries.
+//! Tests the Redis protocol with a minimal client. Third-party client libraries are tested by
+//! `scripts/redis`.
 
 mod access;
 mod client;

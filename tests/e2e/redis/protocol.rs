@@ -1,4 +1,4 @@
-//! The commands that belong to a connection.
+//! The Redis commands that concern the connection itself.
 
 use ringfence_harness::{TestCluster, http, wait::until};
 

@@ -36,7 +36,7 @@ fn unreadable() -> Vec<Acl> {
     acl(perms::ALL & !perms::READ, "world", "anyone")
 }
 
-/// Switches roles on, and returns the admin's command line.
+/// Switches roles on, and returns a CLI that is logged in as the admin.
 pub async fn roles_on(cluster: &TestCluster) -> Cli {
     let (admin, password) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
     std::fs::write(&password, "wonderland").unwrap();
@@ -55,7 +55,7 @@ async fn the_acl_at_the_moment_of_a_change_decides_who_hears_of_it() {
     let (mut zk, mut watcher) = (Zk::open(&cluster, 1).await, Zk::open(&cluster, 1).await);
     let hidden = |path, flags| create_with(path, unreadable(), flags);
     watcher.all([watch_all(), Request::AddWatch { path: "/p".into(), mode: watch_mode::PERSISTENT }]).await;
-    // These writes share one log entry, so the states between them no longer exist when the events
+    // These writes share one log entry, so the intermediate states no longer exist when the events
     // are sent.
     zk.all([hidden("/p", PERSISTENT), create("/p/open", "", PERSISTENT), delete("/p/open"), delete("/p")]).await;
     zk.all([hidden("/h", PERSISTENT), set("/h", "1"), set_acl("/h", Acl::open()), set("/h", "2")]).await;

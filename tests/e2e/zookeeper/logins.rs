@@ -1,4 +1,4 @@
-//! SASL, superusers and an admin's repair of ACLs.
+//! SASL logins, superusers, and how an admin repairs ACLs.
 
 use md5::{Digest as _, Md5};
 use ringfence_harness::{
@@ -14,7 +14,7 @@ use super::{
     sessions::cluster,
 };
 
-/// The id of the login `super:secret`.
+/// The ACL id that ZooKeeper's `digest` scheme derives from the login `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 fn add_auth(scheme: &str, credentials: &str) -> Request {

@@ -1,5 +1,5 @@
-//! ZooKeeper's nodes through the native API: imports and large deletions. The import of a real
-//! ZooKeeper is in zookeeper/moving_in.py.
+//! Imports and large deletions of ZooKeeper nodes through the native API. Importing from a real
+//! ZooKeeper is tested in zookeeper/moving_in.py.
 
 use ringfence_client::{Error, ImportedNode, NodeAclEntry, SessionOptions};
 use ringfence_harness::{TestCluster, cli::Cli, wait::PATIENCE};

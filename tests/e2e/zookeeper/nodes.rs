@@ -1,4 +1,5 @@
-//! ZooKeeper's nodes: as native clients see them, their order and events, limits, and bad input.
+//! Tests of ZooKeeper nodes: how native clients see them, the order of requests and events, limits,
+//! and bad input.
 
 use std::iter::repeat_n;
 
@@ -95,8 +96,8 @@ async fn a_long_pipeline_keeps_its_order() {
     let cluster = TestCluster::of(cluster(1)).await;
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/q", "", PERSISTENT), create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
-    // In a pipeline, a read of the parent holds back the writes after it. A read of another node
-    // doesn't.
+    // In a pipeline, a read of the parent node delays the writes that follow it. A read of an
+    // unrelated node doesn't.
     let ten = || Request::Multi(vec![create("/q/", "", SEQUENTIAL); 10]);
     let list = Request::GetChildren { path: "/q".into(), watch: true };
     let round = || repeat_n([ten(), get("/", false)], 70).flatten().chain([list.clone()]);

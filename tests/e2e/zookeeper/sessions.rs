@@ -1,4 +1,4 @@
-//! ZooKeeper sessions through failures of members, restores, TLS and roles.
+//! How ZooKeeper sessions behave when members fail, after restores, with TLS and with roles.
 
 use ringfence_cluster::{Builder, Cluster};
 use ringfence_harness::{

@@ -71,7 +71,7 @@ impl Canary {
         Ok(Self { end, work })
     }
 
-    /// Stops the canary. Returns its latencies and the violated requirements.
+    /// Stops the canary. Returns its latencies and the requirements that the cluster violated.
     ///
     /// # Errors
     /// If it couldn't even open its session.
@@ -107,7 +107,7 @@ async fn locking(client: &Client, session: &Session, end: &AtomicBool) -> (Times
         if !session.is_valid() {
             broken.push("a session was lost although its client was alive".to_owned());
         }
-        // Three reports of a failure are enough.
+        // Stop after three failures, since more reports would add nothing.
         if broken.len() >= 3 {
             break;
         }

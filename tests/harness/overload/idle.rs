@@ -22,7 +22,8 @@ use crate::raw::bytes;
 
 /// The number of concurrent connection attempts.
 const CONNECTING: usize = 64;
-/// The bytes that a client accepts without reading: HTTP/2's initial window.
+/// The number of bytes that a server can send to a client that doesn't read: HTTP/2's initial
+/// window.
 const WINDOW_BYTES: u32 = 65_535;
 /// The prefix of the watched keys.
 const WATCHED: &str = "overload/watched/";
@@ -40,8 +41,8 @@ pub async fn connections(cluster: &Cluster, size: Size) -> anyhow::Result<Load> 
     Ok(Load { done: connections.len() as u64, refused: 0 })
 }
 
-/// Opens watches at the leader, each on its own connection, and writes their keys without reading
-/// the events.
+/// Opens watches at the leader, each on its own connection. Then writes the watched keys, but never
+/// reads the events.
 pub async fn watchers(cluster: &Cluster, size: Size) -> anyhow::Result<Load> {
     let leader = leader(cluster).await?;
     let watchers: Vec<Streaming<WatchResponse>> = stream::iter(0..size.count)

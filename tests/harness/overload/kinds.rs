@@ -60,7 +60,7 @@ impl Size {
         Self { count, lasts: Duration::from_secs(20), ttl: Duration::from_secs(90) }
     }
 
-    /// A size that is small enough for a test that runs beside others.
+    /// A size that is small enough for a test that runs in parallel with other tests.
     #[must_use]
     pub fn small(kind: Kind) -> Self {
         let count = match kind {

@@ -31,12 +31,12 @@ const VALUE_BYTES: usize = 1_024;
 /// The pause after a refused call, which is the retry delay that the server suggests.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// The counts of a load's calls.
+/// Counts the outcomes of a load's calls.
 #[derive(Debug, Default)]
 pub struct Load {
     /// Calls that succeeded.
     pub done: u64,
-    /// Calls that were refused as overload.
+    /// Calls that were refused because of overload.
     pub refused: u64,
 }
 
@@ -120,7 +120,7 @@ impl Counts {
     }
 }
 
-/// Opens this many connections, to the nodes in turn.
+/// Opens this many connections, choosing the nodes round-robin.
 fn connect(cluster: &Cluster, connections: usize) -> Vec<Raw> {
     cluster.nodes().iter().cycle().take(connections).map(|node| Raw::at(node.client_address())).collect()
 }

@@ -12,7 +12,7 @@ use std::{
 use ringfence_cluster::Cluster;
 use tokio::task::JoinSet;
 
-/// Samples the memory of all servers until it is dropped.
+/// Samples the memory of all servers until this value is dropped.
 pub struct Watch {
     most: Arc<AtomicU64>,
     _sampler: JoinSet<()>,

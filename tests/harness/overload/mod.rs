@@ -1,8 +1,8 @@
 //! Overloads a cluster, and checks what an ordinary client sees meanwhile.
 //!
-//! Each [`Kind`] is a load on a cluster of three. Beside it, a [`canary`] renews its session, takes
-//! locks, writes and reads. The canary must get its lock within its TTL, the leader must not
-//! change, and no server may use more than [`MEMORY_MAX`].
+//! Each [`Kind`] is one way to overload a cluster of three. While that load runs, a [`canary`]
+//! renews its session, takes locks, writes and reads. The canary must get its lock within its
+//! session's TTL, the leader must not change, and no server may use more than [`MEMORY_MAX`].
 
 mod canary;
 mod idle;
@@ -84,7 +84,7 @@ impl Report {
 /// Puts a load on a cluster that has nothing else to do.
 ///
 /// # Errors
-/// If the load can't be started. Violated requirements are in the report instead.
+/// If the load can't be started. A violated requirement isn't an error; the report lists it.
 pub async fn run(cluster: &Cluster, kind: Kind, size: Size) -> anyhow::Result<Report> {
     let before = terms(cluster).await?;
     let memory = memory::Watch::start(cluster);

@@ -61,7 +61,8 @@ impl Waits {
         self.0.len()
     }
 
-    /// The latency at this quantile, given in thousandths, in milliseconds.
+    /// Returns the latency at a quantile, in milliseconds. `permille` is the quantile in
+    /// thousandths, so 500 is the median.
     #[must_use]
     pub fn ms(&self, permille: usize) -> f64 {
         ms(within(&self.0, permille))
@@ -70,21 +71,28 @@ impl Waits {
 
 /// The result of a run.
 ///
-/// The slowest of many writes tends to be slower than the slowest of few, and a single slow write
-/// proves nothing. So the **longer** figure compares periods of equal length. It takes the slowest
-/// write of each period with a snapshot, and of each equally long window without one, and subtracts
-/// the two medians. A write belongs to a snapshot if it overlaps it, counting from when the write
-/// was due.
+/// The main figure, `longer_ms`, says how much snapshots delay the slowest writes. It is computed
+/// like this:
+///
+/// 1. Find the slowest write in each period with a snapshot, and take the median of those
+///    latencies.
+/// 2. Do the same for windows of the same length without a snapshot.
+/// 3. Subtract the second median from the first.
+///
+/// The lengths must match, because the slowest of many writes tends to be slower than the slowest
+/// of few. Medians are used because a single slow write proves nothing. A write counts as during a
+/// snapshot if the two overlap in time, where the write begins at its scheduled start.
 #[derive(Debug)]
 pub struct Findings {
     /// How long each snapshot took, the shortest first.
     pub snapshots: Vec<Duration>,
-    /// The slowest write of each period with a snapshot, shortest first. Overlapping snapshots of
-    /// several members form one period.
+    /// The latency of the slowest write in each period with a snapshot, in ascending order.
+    /// Overlapping snapshots of several members form one period.
     pub worst_during: Vec<Duration>,
-    /// The slowest write of each window without a snapshot, shortest first.
+    /// The latency of the slowest write in each window without a snapshot, in ascending order.
     pub worst_without: Vec<Duration>,
-    /// The length of those windows, which is the median length of the periods with a snapshot.
+    /// The length of each window without a snapshot. It equals the median length of the periods
+    /// with a snapshot.
     pub window: Duration,
     /// The writes during snapshots.
     pub during: Waits,
@@ -98,7 +106,7 @@ impl Findings {
     /// Assigns the writes to snapshots. `before` and `after` extend each snapshot's period.
     ///
     /// # Errors
-    /// If there were no snapshots or no time without one.
+    /// If there were no snapshots, or if snapshots were being written all the time.
     pub fn of(
         writes: Vec<Write>,
         written: Vec<Span>,
@@ -128,8 +136,8 @@ impl Findings {
         Ok(Self { snapshots, worst_during, worst_without, window, during, without, failed })
     }
 
-    /// How much longer the slowest writes take during snapshots than without one, in milliseconds.
-    /// Negative if they take less.
+    /// How much longer the slowest writes take during snapshots than at other times, in
+    /// milliseconds. Negative if they are faster during snapshots.
     #[must_use]
     pub fn longer_ms(&self) -> f64 {
         ms(within(&self.worst_during, 500)) - ms(within(&self.worst_without, 500))

@@ -23,25 +23,24 @@ pub use self::{
 };
 use self::{monitor::Monitor, writers::Writers};
 
-/// A member clones the state before a snapshot's file appears, and afterwards deletes an older
-/// snapshot and purges the log. These margins count that work as part of the snapshot.
+/// Some work on a snapshot happens outside the time in which its file is written: the member clones
+/// the state before, and deletes an older snapshot and purges the log afterwards. These margins
+/// count that work as part of the snapshot.
 const BEFORE: Duration = Duration::from_millis(100);
 const AFTER: Duration = Duration::from_millis(500);
 /// The time after the start during which writes aren't measured.
 const WARMUP: Duration = Duration::from_secs(3);
-/// The time between two checks whether there were enough snapshots.
+/// The interval at which the run checks whether enough snapshots have been written.
 const POLL: Duration = Duration::from_millis(200);
 /// The approximate timeout for each snapshot.
 const EACH_WITHIN: Duration = Duration::from_secs(180);
 
-/// Starts a cluster in `directory`, and writes all keys. Then restarts it with frequent snapshots,
-/// and measures the writes' latencies.
-///
-/// It reports its progress to `report_progress`.
+/// Starts a cluster in `directory`, and writes all keys. Then restarts the cluster with frequent
+/// snapshots, and measures the writes' latencies. Progress messages go to `report_progress`.
 ///
 /// # Errors
-/// If the cluster can't be started or written to, if it writes no snapshots, or if there is no time
-/// without one.
+/// If the cluster can't be started or written to, if it writes no snapshots, or if it writes
+/// snapshots all the time.
 pub async fn run(directory: &Path, size: Size, report_progress: impl Fn(&str)) -> anyhow::Result<Findings> {
     let cluster = Cluster::builder().name("snapshots").directory(directory).start().await?;
     writers::fill(&cluster, size.keys, &report_progress).await.context("write the keys")?;

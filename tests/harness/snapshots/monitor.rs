@@ -1,5 +1,6 @@
-//! Detects when members write snapshots. A member writes each one under a temporary name, and
-//! renames it after the sync. So polling the file names shows each start and end.
+//! Detects when members write snapshots. A member writes each snapshot under a temporary name, and
+//! renames the file after syncing it. So polling the file names shows when each snapshot starts and
+//! ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +25,7 @@ const FOLDER: &str = "snapshots";
 const UNFINISHED: &str = ".tmp";
 const WHOLE: &str = ".snapshot";
 
-/// Polls the directories of all members until it is ended or dropped.
+/// Polls the directories of all members until `end` is called or this value is dropped.
 pub struct Monitor {
     seen: Arc<Mutex<Seen>>,
     over: Arc<AtomicBool>,
@@ -43,14 +44,14 @@ struct Seen {
 #[derive(Debug, Default)]
 struct Directory {
     polled_at: Duration,
-    /// Each temporary file, with the time of the last poll before it appeared.
+    /// Each temporary file, with the time of the last poll before the file appeared.
     unfinished: BTreeMap<String, Duration>,
     whole: BTreeSet<String>,
 }
 
 impl Directory {
-    /// Compares the names with the last poll. Returns the periods of the newly finished snapshots,
-    /// and the number of abandoned ones.
+    /// Compares the file names with those of the last poll. Returns the periods of the newly
+    /// finished snapshots, and the number of abandoned ones.
     fn poll(&mut self, now: Duration, names: Vec<String>) -> (Vec<Span>, usize) {
         let unfinished: BTreeSet<&String> = names.iter().filter(|name| name.ends_with(UNFINISHED)).collect();
         let whole: BTreeSet<String> = names.iter().filter(|name| name.ends_with(WHOLE)).cloned().collect();
@@ -73,7 +74,7 @@ impl Monitor {
     /// Starts polling. All times count from `begun`.
     ///
     /// # Errors
-    /// If a directory can't be read, or there is no thread.
+    /// If a directory can't be read, or the polling thread can't be started.
     pub fn start(cluster: &Cluster, begun: Instant) -> io::Result<Self> {
         let paths: Vec<PathBuf> = cluster.nodes().iter().map(|node| node.data().join(FOLDER)).collect();
         let mut directories = Vec::new();
@@ -126,7 +127,8 @@ impl Drop for Monitor {
     fn drop(&mut self) {
         self.over.store(true, Ordering::Relaxed);
         if let Some(poller) = self.poller.take() {
-            // Joining fails only after a panic, which is already printed.
+            // Joining fails only if the thread has panicked, and the panic's message has already
+            // been printed.
             drop(poller.join());
         }
     }

@@ -18,10 +18,11 @@ use super::{
     size::{CLIENTS, Size, VALUE_BYTES},
 };
 
-/// Concurrent writes while the keys are filled in. They share a connection.
+/// The number of concurrent writes while the keys are first written. These writes share one
+/// connection.
 const AT_A_TIME: usize = 512;
-/// The step between the keys of two writes. It is a large prime, so the writes spread over all
-/// keys.
+/// The distance between the key numbers of two consecutive writes. It is a large prime, so the
+/// writes spread over all keys.
 const STRIDE: usize = 7_368_787;
 
 /// Writes this many keys.
@@ -73,7 +74,7 @@ impl Writers {
     /// Stops the clients, and returns all their writes.
     ///
     /// # Errors
-    /// If one panicked.
+    /// If a client panicked.
     pub async fn end(mut self) -> anyhow::Result<Vec<Write>> {
         self.over.store(true, Ordering::Relaxed);
         let mut writes = Vec::new();

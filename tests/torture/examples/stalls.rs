@@ -1,8 +1,8 @@
 //! Measures how long clients wait when the leader's disk stalls. It runs three servers, and
 //! repeatedly makes the leader's syncs take seconds.
 //!
-//! Clients keep writing and reading. For each stall, and for all together, it prints the slowest
-//! call. This is a benchmark; it asserts nothing.
+//! Clients keep writing and reading. The program prints the slowest call, for each stall and
+//! overall. This is a benchmark; it asserts nothing.
 //!
 //! ```console
 //! $ cargo build --release -p ringfenced -p ringfence-torture-shim
@@ -32,8 +32,8 @@ const STALLS: usize = 10;
 /// The default length of a stall, in seconds.
 const SECONDS: u64 = 5;
 const NODES: u64 = 3;
-/// The number of clients of each kind. They pick members at random, so with this many some read
-/// from the leader.
+/// The number of clients of each kind. Clients pick their members at random, and this number is
+/// high enough that some clients read from the leader.
 const CLIENTS: usize = 8;
 /// The pause between a client's calls, so that the CPU isn't the bottleneck.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -145,8 +145,8 @@ async fn stall(cluster: &Cluster, controls: &[Control], length: Duration, calls:
     calls.lock().unwrap_or_else(PoisonError::into_inner).clear();
     let begun = Instant::now();
     control.change(|wanted| wanted.delay_us = us)?;
-    // Clients keep writing, so a delayed sync has begun by then. It still takes the whole `length`,
-    // but later syncs aren't delayed.
+    // Clients keep writing, so a delayed sync has begun by the end of this sleep. That sync still
+    // takes the whole `length`, but later syncs aren't delayed.
     tokio::time::sleep(length / 2).await;
     control.change(|wanted| wanted.delay_us = 0)?;
     tokio::time::sleep(length / 2 + SETTLE_FOR).await;

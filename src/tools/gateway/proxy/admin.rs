@@ -1,5 +1,5 @@
-//! The admin port: the gateway's health and metrics, and its upstreams' instances for other
-//! programs.
+//! The admin port. It serves the gateway's health and metrics, and lists the upstreams' instances
+//! for other programs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,8 +36,8 @@ pub(super) fn answer<B>(request: &Request<B>, gateway: &Gateway) -> Response<Bod
 }
 
 /// Answers `/health`, which fails only while the gateway is stopping. Problems are listed but don't
-/// fail the check: all gateways share them, so a load balancer would drop every gateway although
-/// most routes work.
+/// fail the check. All gateways have the same problems, so a failing check would make a load
+/// balancer drop every gateway, although most routes work.
 fn health(gateway: &Gateway) -> Response<Body> {
     let is_serving = !gateway.is_stopping.load(Ordering::Relaxed);
     let mut response = json_response(&json!({ "serving": is_serving, "problems": gateway.problems() }));
@@ -87,8 +87,9 @@ fn traefik(instances: Instances<'_>) -> Value {
     if services.is_empty() { json!({}) } else { json!({ "http": { "services": services } }) }
 }
 
-/// Escapes a name for Traefik, in which `@` and `.` have special meanings. `/` becomes `_`, and
-/// other punctuation except `-` becomes `__` and two hex digits, so that names stay distinct.
+/// Escapes a name for Traefik, in which `@` and `.` have special meanings. A slash becomes `_`, and
+/// a hyphen is kept. Other punctuation becomes `__` and two hex digits, so that names stay
+/// distinct.
 fn traefik_name(name: &str) -> String {
     let escape = |byte: u8| match byte {
         b'/' => "_".to_owned(),

@@ -84,8 +84,9 @@ impl Gateway {
             exchange.set_cached();
             return Ok(response);
         }
-        // A successful unsafe request invalidates the cached URL even if this route has no cache,
-        // because a route for other methods may have cached it.
+        // A successful request with an unsafe method, such as POST, invalidates the URL's cached
+        // responses. This applies even if this route has no cache, because a route for other
+        // methods may have cached the URL.
         let changed = (!request.method().is_safe() && self.cache.bytes() > 0).then(|| cache::url(&request));
         let response = Call::prepare(&self.http, active, request, headers).await?.send().await?;
         if let Some(url) = changed.filter(|_| response.status().as_u16() < 400) {

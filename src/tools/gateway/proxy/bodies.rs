@@ -1,4 +1,4 @@
-//! Streams responses and WebSockets, and holds a call's permit until they have ended.
+//! Streams responses and WebSockets, and holds each call's permit until its stream has ended.
 
 use std::{sync::Arc, time::Duration};
 
@@ -56,14 +56,14 @@ pub(super) struct InFlight {
 }
 
 impl InFlight {
-    /// Streams a response body to the client. A separate task reads the body, so that losing the
-    /// concurrency slot aborts the call even while the client isn't reading.
+    /// Streams a response body to the client. A separate task reads the body, so that a call that
+    /// loses its concurrency slot is aborted even while the client isn't reading.
     pub fn download(self, mut body: Incoming) -> Body {
         if body.is_end_stream() {
             return body.map_err(BoxError::from).boxed_unsync();
         }
-        // `None` marks the regular end. If the channel closes without it, the client gets an error
-        // instead of a silently truncated body.
+        // `None` marks the regular end of the body. If the channel closes without a `None`, the
+        // client gets an error instead of a silently truncated body.
         let (sender, mut frames) = mpsc::channel::<Option<Frame<Bytes>>>(2);
         let idle = self.idle;
         self.spawn(async move {

@@ -1,8 +1,8 @@
-//! A bounded cache of responses. `http-cache-semantics` has the rules of RFC 9111.
+//! A bounded cache of responses. The crate `http-cache-semantics` implements the rules of RFC 9111.
 //!
-//! Invariant: a response goes only to requests with the same headers as the one that caused it,
-//! apart from `NEUTRAL`. So a request never gets a response that was meant for another token,
-//! cookie or API key.
+//! Invariant: a cached response is reused only for requests that have the same headers as the
+//! original request, apart from the headers in `NEUTRAL`. So a request never gets a response that
+//! was meant for another token, cookie or API key.
 
 use std::{
     collections::BTreeMap,
@@ -52,7 +52,8 @@ const NEUTRAL: [&str; 12] = [
 /// Requests with these headers bypass the cache.
 const BYPASSING: [&str; 4] = ["range", "if-match", "if-unmodified-since", "upgrade"];
 
-/// A cache key: the hash of the URL, and the hash of the route's version and the request's headers.
+/// A cache key, made of two hashes. The first covers the URL. The second covers the route's version
+/// and the request's headers.
 type Key = (u128, u128);
 
 struct Entry {

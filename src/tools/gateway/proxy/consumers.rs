@@ -1,9 +1,10 @@
 //! Limits each consumer's requests in any minute, across all gateways.
 //!
-//! The key `NAME~consumers/HASH` lists the requests that one consumer had admitted on one route in
-//! the last minute. A gateway adds to it by compare-and-swap before it admits a request, so the
-//! count is exact. Concurrent requests of one consumer share a write. A gateway can refuse a
-//! request from its cached list, because other gateways only add to the list.
+//! The key `NAME~consumers/HASH` lists the requests of one consumer that were admitted on one route
+//! in the last minute. A gateway adds a request to that list by compare-and-swap before admitting
+//! the request, so the count is exact. Concurrent requests of one consumer share a write. To refuse
+//! a request, a gateway needs only its cached copy of the list: other gateways only add entries, so
+//! the real count is at least as high.
 
 use std::{
     collections::HashMap,
@@ -26,13 +27,14 @@ pub(super) const LIMIT: HeaderName = HeaderName::from_static("ratelimit-limit");
 pub(super) const REMAINING: HeaderName = HeaderName::from_static("ratelimit-remaining");
 
 const WINDOW_MS: u64 = 60_000;
-/// Maximum number of consumers whose counts are cached. Beyond it, the gateway evicts the idle
-/// ones, and later reads their counts again.
+/// Maximum number of consumers whose counts are cached. Above this number, the gateway evicts idle
+/// consumers, and reads their counts from the cluster again when needed.
 const CONSUMERS_MAX: usize = 50_000;
-/// Timeout for counting in the cluster, longer than a leader election. After it, the gateway counts
-/// locally until the cluster answers.
+/// Timeout for counting a request in the cluster. It is longer than a leader election takes. After
+/// a timeout, the gateway counts locally until the cluster answers again.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(8);
-/// Requests that were counted in advance, in one write, must be admitted within this time.
+/// One write may count several requests in advance. Those requests must be admitted within this
+/// time.
 const CREDIT_TIME: Duration = Duration::from_secs(1);
 const SWEEP_PAUSE: Duration = Duration::from_secs(60);
 const SWEEP_PAGE_KEYS: u32 = 1000;
@@ -40,8 +42,8 @@ const SWEEP_PAGE_KEYS: u32 = 1000;
 /// transaction fails, and the other keys stay until the next sweep.
 const DELETES_AT_ONCE: usize = 50;
 
-/// A consumer's requests in the last minute. Each entry covers one second: the time of its last
-/// request in ms since 1970, and the number of requests.
+/// A consumer's requests in the last minute. Each entry covers one second, and holds the time of
+/// that second's last request (in ms since 1970) and the number of requests.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Window(Vec<(u64, u32)>);
 
@@ -90,8 +92,8 @@ struct Count {
 pub(super) struct Consumers {
     client: Client,
     prefix: String,
-    /// The cached count of each consumer. Each waiting request holds a clone of the `Arc`, so its
-    /// strong count gives the number of waiters.
+    /// The cached count of each consumer. Each waiting request holds a clone of the `Arc`, so the
+    /// `Arc`'s strong count gives the number of waiters.
     counts: Mutex<HashMap<u128, Arc<tokio::sync::Mutex<Count>>>>,
     trouble: Mutex<Option<Error>>,
 }
@@ -100,7 +102,8 @@ fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64)
 }
 
-/// Hashes a list of strings, so that a client can't construct two lists with the same hash.
+/// Hashes a list of strings in such a way that a client can't construct two lists with the same
+/// hash.
 pub(super) fn fingerprint<T: AsRef<[u8]>>(parts: impl IntoIterator<Item = T>) -> u128 {
     let mut bytes = Vec::new();
     for part in parts {

@@ -25,9 +25,9 @@ pub(super) fn asked_method<B>(request: &Request<B>) -> Option<&HeaderValue> {
     is_preflight.then(|| request.headers().get(header::ACCESS_CONTROL_REQUEST_METHOD))?
 }
 
-/// Refuses a WebSocket whose origin is neither allowed by the route nor the gateway's own. The
-/// gateway must check this, because browsers send no preflight for a WebSocket, and ignore the CORS
-/// headers of its response (RFC 6455, section 10.2).
+/// Refuses a WebSocket unless its origin is the gateway's own or one that the route allows. The
+/// gateway must check this itself, because browsers send no preflight for a WebSocket, and ignore
+/// the CORS headers in the handshake's response (RFC 6455, section 10.2).
 pub(super) fn check_websocket<B>(
     route: &RouteRecord,
     request: &Request<B>,
@@ -42,7 +42,7 @@ pub(super) fn check_websocket<B>(
             return false;
         };
         // A proxy in front may have terminated TLS. So a page on the same host counts as
-        // cross-origin only if it uses HTTP while the client used HTTPS.
+        // cross-origin only if the page was loaded over HTTP and this request was sent over HTTPS.
         (scheme == "https" || (scheme == "http" && !caller.used_https(request.headers())))
             && host.as_ref().is_some_and(|host| host == rest)
     };

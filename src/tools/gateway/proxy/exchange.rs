@@ -19,7 +19,8 @@ use tokio::time::Instant;
 use super::{access_log::AccessLog, headers, refusal::Reason, route_metrics::RouteMetrics, routing::Active};
 use crate::outgoing::{Body, BoxError};
 
-/// The status of a request whose client disconnected before the response, as in nginx.
+/// The status that is recorded when the client disconnects before the response. nginx uses the same
+/// number.
 const CLIENT_LEFT: u16 = 499;
 
 /// A line of the access log. It omits the query string, which may hold secrets.

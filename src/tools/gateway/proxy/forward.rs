@@ -126,8 +126,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Sends the request to one instance. The inner error is the instance's fault. The outer error
-    /// isn't, and ends the request.
+    /// Sends the request to one instance. An inner `Err` means that the instance is at fault. An
+    /// outer `Err` has another cause, and ends the request without a retry.
     async fn attempt(&mut self, permit: &Permit) -> Result<Result<Response<Incoming>, Fault>, Refusal> {
         let activity = Activity::new();
         let mut request = Request::new(match &self.payload {

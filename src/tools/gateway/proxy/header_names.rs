@@ -14,13 +14,14 @@ pub(super) const HOP_BY_HOP: [&str; 8] = [
 ];
 pub(super) const SUBJECT: &str = "ringfence-subject";
 
-/// Returns the byte as which a service may read a byte of a header's name. CGI and similar
-/// interfaces don't distinguish `_` from `-`. PHP adds `.`, and some servers all punctuation.
+/// Normalizes one byte of a header's name, as the most lenient service would. CGI and similar
+/// interfaces treat `_` as `-`. PHP also treats `.` as `-`, and some servers do so with all
+/// punctuation.
 pub(super) fn canonical(byte: u8) -> u8 {
     if byte.is_ascii_alphanumeric() { byte.to_ascii_lowercase() } else { b'-' }
 }
 
-/// Whether a service may treat the header `name` as `known`. See [`canonical`].
+/// Whether a service may mistake the header `name` for the header `known`. See [`canonical`].
 pub(super) fn is_read_as(name: &HeaderName, known: &str) -> bool {
     name.as_str().len() == known.len() && name.as_str().bytes().map(canonical).eq(known.bytes().map(canonical))
 }

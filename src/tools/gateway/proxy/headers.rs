@@ -27,13 +27,13 @@ pub(super) struct Caller {
     /// The subject of the caller's verified token.
     pub subject: Option<String>,
     pub uses_tls: bool,
-    /// Whether the caller is a trusted proxy, whose forwarding headers are kept.
+    /// Whether the caller is a trusted proxy. If so, its forwarding headers are kept.
     pub is_proxy: bool,
 }
 
 impl Caller {
-    /// Returns the client's address: the last `X-Forwarded-For` entry from a trusted proxy, or else
-    /// the peer's address.
+    /// Returns the client's address. If the peer is a trusted proxy, that is the last
+    /// `X-Forwarded-For` entry. Otherwise it is the peer's own address.
     pub fn address(&self, headers: &HeaderMap) -> IpAddr {
         let named = self.is_proxy.then(|| str::from_utf8(items(headers, FORWARDED_FOR).last()?).ok()).flatten();
         let parse = |text: &str| text.parse().ok().or_else(|| Some(text.parse::<std::net::SocketAddr>().ok()?.ip()));
@@ -132,7 +132,7 @@ pub(super) fn forwarded<B>(request: &Request<B>, caller: &Caller, route: &RouteR
     Ok(headers)
 }
 
-/// Merges all values of a header, and `last`, into one line.
+/// Merges all values of a header into one line, and appends `last` if given.
 fn join(headers: &mut HeaderMap, name: &'static str, separator: &str, last: Option<&str>) {
     let values: Vec<_> =
         headers.get_all(name).iter().map(HeaderValue::as_bytes).chain(last.map(str::as_bytes)).collect();

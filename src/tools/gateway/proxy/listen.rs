@@ -23,8 +23,8 @@ use crate::outgoing::{Body, HEADERS_MAX};
 const CONNECTIONS_MAX: usize = 16_384;
 const HEAD_BYTES_MAX: u32 = 64 << 10;
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
-/// Idle timeout between requests. It is above the 60 s for which load balancers keep idle
-/// connections, so that they close first.
+/// Idle timeout between requests. Load balancers keep idle connections for 60 s. This timeout is
+/// longer, so that the load balancer is the side that closes the connection.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(75);
 /// Pause after a failed `accept`, for example when the process has no file descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

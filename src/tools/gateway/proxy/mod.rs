@@ -1,11 +1,15 @@
-//! The gateway: forwards HTTP requests to upstreams, by routes that are stored in the cluster.
+//! The gateway: forwards HTTP requests to upstreams, according to routes that are stored in the
+//! cluster.
 //!
-//! `serve` runs the listeners. `listen` accepts a request, and `routing` finds its route.
-//! `admission` takes it through `cors`, `tokens`, `consumers` and the `cache`. `forward` gets a
-//! permit from the upstream, and sends the request with new `headers`. `upload` and `bodies` stream
-//! the bodies, and `redirects` rewrites `Location` headers. `refusal` builds the gateway's own
-//! error responses. An `exchange` feeds the `metrics` and the `access_log`, and `admin` serves the
-//! admin port.
+//! A request passes through these modules:
+//!
+//! 1. `listen` accepts the request, and `routing` finds its route.
+//! 2. `admission` runs the checks in `cors`, `tokens` and `consumers`, and tries the `cache`.
+//! 3. `forward` gets a permit from the upstream and sends the request; `headers` edits its headers.
+//! 4. `upload` and `bodies` stream the bodies, and `redirects` rewrites `Location` headers.
+//!
+//! `serve` runs the listeners, and `admin` serves the admin port. `refusal` builds the gateway's
+//! own error responses. `exchange` records each request in `metrics` and `access_log`.
 
 mod access_log;
 mod admin;
@@ -57,13 +61,15 @@ use self::{
 };
 use crate::outgoing::HttpClient;
 
-/// The settings of one gateway process. Everything that gateways share is in the routes.
+/// The settings of one gateway process. Settings that all gateways share are stored in the routes
+/// instead.
 pub struct GatewayOptions {
     /// Verifies tokens. Without it, routes that require a token refuse all requests.
     pub issuer: Option<Issuer>,
     /// Serves HTTPS instead of HTTP.
     pub tls: Option<Acceptor>,
-    /// Keeps the forwarding headers of requests, because a trusted proxy has set them.
+    /// Whether a trusted proxy is in front of the gateway. If so, the gateway keeps the forwarding
+    /// headers of incoming requests.
     pub behind_proxy: bool,
     /// Prefers the instances in this zone.
     pub zone: Option<String>,
@@ -95,7 +101,7 @@ impl Gateway {
     /// Loads the routes of the gateway `name`.
     ///
     /// # Errors
-    /// An invalid name, or a cluster that is unreachable or refuses the watch.
+    /// If the name is invalid, or the cluster is unreachable or refuses to watch the routes.
     pub async fn open(client: &Client, name: &str, options: GatewayOptions) -> Result<Self> {
         let stored = Routes::of(client, name)?;
         let prefix = stored.prefix().to_owned();
@@ -119,8 +125,8 @@ impl Gateway {
         Ok(gateway)
     }
 
-    /// Fetches the issuer's keys from a JWKS URL: each minute, and when a token has an unknown key.
-    /// Create the issuer with [`Issuer::without_keys`].
+    /// Fetches the issuer's keys from a JWKS URL, once a minute and whenever a token names an
+    /// unknown key. Create the issuer with [`Issuer::without_keys`].
     ///
     /// # Errors
     /// [`Error::Invalid`] if `url` isn't an HTTP or HTTPS URL.

@@ -7,7 +7,7 @@ use crate::outgoing::uri;
 /// The parts of a forwarded request that are needed to rewrite its redirects.
 pub(super) struct Redirects<'a> {
     pub instance: &'a str,
-    /// The `Host` header, if it wasn't the instance's address.
+    /// The forwarded `Host` header, or `None` if the instance's address was sent as the host.
     pub host: Option<&'a HeaderValue>,
     /// The prefix that the route removed from `path`.
     pub prefix: &'a str,
@@ -55,8 +55,8 @@ impl Redirects<'_> {
             own.host().eq_ignore_ascii_case(authority.host()) && port(own, own_scheme) == port(&authority, scheme)
         };
         let host = self.host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-        // A redirect to the client's host with another scheme, such as HTTPS, is deliberate, so
-        // leave it unchanged.
+        // If the service redirects to the client's host with another scheme, such as HTTPS, it does
+        // so on purpose. Leave such a redirect unchanged.
         let is_own = is(instance.authority()?, scheme)
             || is(instance.authority()?, own_scheme)
             || (scheme == own_scheme && host.is_some_and(|host| is(&host, scheme)));

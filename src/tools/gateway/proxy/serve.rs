@@ -11,8 +11,8 @@ use tokio::{net::TcpListener, time::sleep};
 use super::{Gateway, GatewayOptions, access_log::AccessLog, admin, listen};
 
 impl Gateway {
-    /// Serves requests on `listener`, and health, metrics and instance lists on `admin`, until
-    /// `stop` is ready. It passes each new problem, such as an unreadable route, to `warn`.
+    /// Serves requests on `listener` until `stop` completes. On `admin`, it serves health, metrics
+    /// and instance lists. Each new problem, such as an unreadable route, is passed to `warn`.
     pub async fn serve(
         self,
         listener: TcpListener,

@@ -14,8 +14,8 @@ use crate::outgoing::HttpClient;
 
 /// Interval between fetches of the keys. A revoked key stays in use for at most this long.
 const REFRESH: Duration = Duration::from_secs(60);
-/// The pause after a failed fetch, and the minimum interval between fetches that tokens with
-/// unknown keys trigger.
+/// The pause after a failed fetch. It is also the minimum interval between the fetches that are
+/// triggered by tokens with unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_secs(5);
 const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
@@ -24,8 +24,8 @@ const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 pub(super) struct KeyUrl {
     url: Uri,
     http: HttpClient,
-    /// Locked during a fetch. It holds the earliest time at which a token may trigger the next
-    /// fetch.
+    /// The earliest time at which a token may trigger the next fetch. The mutex stays locked during
+    /// a fetch.
     fetching: tokio::sync::Mutex<Instant>,
     trouble: Mutex<Option<String>>,
 }
@@ -54,8 +54,8 @@ impl KeyUrl {
     async fn catch_up(&self, issuer: &Issuer, known_generation: u64) {
         let mut not_before = self.fetching.lock().await;
         if issuer.generation() == known_generation && *not_before <= Instant::now() {
-            // Set the time before the fetch too, because this future is dropped if the client
-            // disconnects meanwhile.
+            // Set `not_before` before the fetch as well as after it, because this future is dropped
+            // if the client disconnects during the fetch.
             *not_before = Instant::now() + FETCH_PAUSE;
             self.refresh(issuer).await;
             *not_before = Instant::now() + FETCH_PAUSE;
@@ -75,7 +75,7 @@ impl KeyUrl {
     }
 }
 
-/// Returns the subject of the request's token, if the token has all that the route requires.
+/// Returns the subject of the request's token, if the token meets all of the route's requirements.
 pub(super) async fn subject(
     issuer: Option<&Issuer>,
     key_url: Option<&KeyUrl>,
@@ -122,7 +122,8 @@ fn lacks(route: &RouteRecord, claims: &Value) -> Option<String> {
     {
         return Some(format!("the scope {scope:?}"));
     }
-    // Compare as text, because the command line can't tell `true` from "true".
+    // Compare as text, because the command line can't distinguish the boolean `true` from the
+    // string "true".
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let has = |name: &str, allowed: &Value| {
         let claim = claims.get(name).or_else(|| name.split('.').try_fold(claims, |object, part| object.get(part)));

@@ -18,8 +18,9 @@ use tokio::{runtime::Handle, time::timeout};
 use super::bodies::Activity;
 use crate::outgoing::{Body, BoxError};
 
-/// If the response is sent before the request's body was read, the gateway discards the rest of a
-/// body for at most this long, and gives up after a pause of `LINGER_PAUSE_MAX`.
+/// If the response is sent before the request's body has been read, the gateway reads and discards
+/// the rest of that body for at most this long. It stops earlier if the client sends nothing for
+/// `LINGER_PAUSE_MAX`.
 const LINGER_TIME_MAX: Duration = Duration::from_secs(30);
 const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -31,9 +32,11 @@ const LINGER_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub(super) struct ClientBody {
     /// The body, or `None` once it has ended.
     body: Option<Incoming>,
-    /// Only HTTP/1 needs the rest to be read, since HTTP/2 can end a single stream.
+    /// Only over HTTP/1 must the rest of the body be read. HTTP/2 can cancel a single stream
+    /// instead.
     is_http1: bool,
-    /// Whether the client waits for `100 Continue`, and so sends no body until it is first polled.
+    /// Whether the client waits for `100 Continue`, and so sends no body until this value is first
+    /// polled.
     awaits_continue: bool,
 }
 
@@ -81,7 +84,8 @@ impl Drop for ClientBody {
     }
 }
 
-/// The state of a streamed upload. It tells a slow or broken client from a failure of the service.
+/// The state of a streamed upload. It lets the gateway distinguish a slow or broken client from a
+/// failing service.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     /// Nothing was read, so the body can still go to another instance.
@@ -91,8 +95,8 @@ pub(super) enum Progress {
     Broken,
 }
 
-/// A streamed request body that is shared between attempts, so that a retry can send it if it is
-/// still unread.
+/// A streamed request body that all attempts share, so that a retry can send the body if no attempt
+/// has read from it yet.
 #[derive(Clone)]
 pub(super) struct Upload(Arc<Mutex<(ClientBody, Progress)>>);
 

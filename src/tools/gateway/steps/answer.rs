@@ -21,7 +21,8 @@ const QUOTED_MAX: usize = 100;
 /// Why a call did not complete its step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Setback {
-    /// The service sent `Ringfence-Refused`, or a status that refuses the step.
+    /// The service sent the header `Ringfence-Refused`, or a status that the step lists as a
+    /// refusal.
     Refused(String),
     /// The call failed in any other way, and will be retried.
     Failed(String),
@@ -31,11 +32,12 @@ pub enum Setback {
 pub(super) enum Progress {
     /// The step is done. Holds the step's result, if the response has one.
     Done(Option<Data>),
-    /// The service still works on the step. It may name the `Location` to poll.
+    /// The service is still working on the step. Holds the `Location` to poll, if the service sent
+    /// one.
     Pending(Option<String>),
 }
 
-/// Classifies a response. Failure messages lack a subject, such as "answered 500", so that the
+/// Classifies a response. Failure messages begin with the verb, as in "answered 500", so that the
 /// caller can prepend the service's name.
 pub(super) async fn read<B>(
     response: Response<B>,
@@ -54,7 +56,7 @@ where
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map(|body| body.to_bytes());
     let (status, location) = (head.status, head.headers.get(LOCATION).map(|it| header_text(it.as_bytes())));
     // The step's `done` statuses don't apply to polls: a poll's 404 means that the job is unknown,
-    // not that its work is done.
+    // not that the job is done.
     let is_listed = call.done.contains(&status.as_u16()) && !is_poll;
     if call.refused.contains(&status.as_u16()) {
         return Err(Setback::Refused(format!("the service {}", failure(status, &body.unwrap_or_default()))));
@@ -109,8 +111,8 @@ fn failure(status: StatusCode, body: &Bytes) -> String {
 }
 
 /// Extracts the step's result from a body. Frameworks send `null` or `OK` for a handler that
-/// returns nothing, so in format 1 neither replaces the run's data. In format 2, text becomes a
-/// JSON string.
+/// returns nothing, so in format 1 those two bodies don't replace the run's data. In format 2, text
+/// becomes a JSON string.
 fn data(headers: &HeaderMap, body: &Bytes, format: Format) -> Result<Option<Data>, String> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii();

@@ -67,8 +67,8 @@ impl Caller {
     /// Makes one attempt, and returns the step's result if the service sent one.
     pub(super) async fn attempt(&self, call: &Call, step: &Step, data: &Data) -> Result<Option<Data>, StepError> {
         if step.was_refused() && needs_own_result(call, step) {
-            // Skip the undo: the service refused the step, so the result that the undo refers to
-            // doesn't exist.
+            // Skip the undo: it needs the step's result, and there is none because the service
+            // refused the step.
             return Ok(None);
         }
         let mut exchange = Exchange { call, step, poll: step.pending().filter(|path| !path.is_empty()), pause: None };

@@ -24,9 +24,10 @@ pub struct Definition {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
-    /// Each answer replaces the run's data, and 202 means done.
+    /// Format 1: each answer replaces the run's data, and the status 202 means that the step is
+    /// done.
     One,
-    /// Runs keep their input and all results, and can wait.
+    /// Format 2: a run keeps its input and the results of all steps, and can wait.
     Two,
 }
 
@@ -43,15 +44,15 @@ pub(super) enum Action {
     Signal(Option<(Duration, OnTimeout)>),
 }
 
-/// The request of a step or of its undo, and the meaning of its answers.
+/// The request that a step or its undo sends, and how to interpret the answers.
 #[derive(Debug, PartialEq)]
 pub(super) struct Call {
     pub format: Format,
     pub method: Method,
     pub target: Target,
     pub headers: HeaderMap,
-    /// The body's template. Without one, the call sends the run's data, or no body for GET and
-    /// DELETE.
+    /// The body's template. Without a template, the call sends the run's data as the body, except
+    /// that GET and DELETE send no body.
     pub body: Option<Json>,
     pub within: Duration,
     /// The statuses with which the service refuses the step.

@@ -1,4 +1,5 @@
-//! Parses individual fields of a saga's file. Errors give the cause, and `file` adds the line.
+//! Parses individual fields of a saga's file. Errors from here give only the cause; the `file`
+//! module adds the line number.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::template::Variables;
 /// Maximum for a step's `within`. No HTTP request should stay open longer, so a higher value
 /// probably has the wrong unit.
 const WITHIN_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Headers that only the worker may set, besides those that begin with `Ringfence-`.
+/// Headers that only the worker may set. Headers that begin with `Ringfence-` are reserved too.
 const RESERVED: [&str; 4] = ["content-length", "idempotency-key", "traceparent", "transfer-encoding"];
 
 /// Returns a string's trimmed text, or any other value in TOML syntax.

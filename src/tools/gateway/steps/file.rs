@@ -165,8 +165,9 @@ impl FileStep {
         self.keep_result.as_ref().is_none_or(|keep| *keep.get_ref())
     }
 
-    /// Fails if this step's call or undo uses the result of one of `steps`, which keep none. Such a
-    /// result is always `null`, so a call that needs a part of it would fail in every run.
+    /// Fails if this step's call or undo uses the result of one of `steps`, which are the steps
+    /// that don't keep their results. Such a result is always `null`, so a call that needs a part
+    /// of it would fail in every run.
     fn refuse_results_of(&self, steps: &[&str], action: &Action) -> Result<(), Mistake> {
         let Action::Call { run, undo, .. } = action else { return Ok(()) };
         let calls = [

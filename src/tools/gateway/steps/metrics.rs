@@ -19,8 +19,8 @@ const CALLS: Bounds = Bounds {
     limits: &[10 * MILLI, 50 * MILLI, 250 * MILLI, SECOND, 5 * SECOND, 15 * SECOND, 60 * SECOND, 600 * SECOND],
     per_unit: SECOND,
 };
-/// The causes of stuck runs that a worker can observe. The other causes concern runs that no worker
-/// has taken.
+/// The reasons for a stuck run that a worker can observe. The remaining reasons apply only to runs
+/// that no worker has taken.
 const CAUSES: [Stuck; 5] = [Stuck::Failing, Stuck::Input, Stuck::Changed, Stuck::Crashes, Stuck::Room];
 
 /// The durations of a step's attempts, and the count of each outcome.

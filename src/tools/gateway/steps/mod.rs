@@ -1,9 +1,9 @@
 //! Saga steps that call services over HTTP, for `ringfence saga work`.
 //!
-//! `file` reads a [`Definition`] from TOML, and `saga` turns that into a
-//! [`Saga`](ringfence_patterns::Saga). Its context is a [`Caller`], which builds each request from
-//! the step's `target` and `template`. `answer` decides whether the step is done, pending, refused
-//! or to be retried. `docs/patterns/sagas-over-http.md` has the protocol.
+//! `file` reads a [`Definition`] from TOML, and `saga` turns the definition into a
+//! [`Saga`](ringfence_patterns::Saga). The saga's context is a [`Caller`], which builds each
+//! request from the step's `target` and `template`. `answer` decides whether the step is done,
+//! pending, refused or to be retried. `docs/patterns/sagas-over-http.md` describes the protocol.
 
 mod answer;
 mod caller;

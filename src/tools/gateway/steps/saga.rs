@@ -9,15 +9,16 @@ use super::caller::Caller;
 use super::definition::{Action, Call, Definition, Format};
 use super::template::Data;
 
-/// A step's timeout is this much longer than its HTTP call's. So the call times out first, with a
-/// better message that names the service.
+/// A step's timeout exceeds the timeout of its HTTP call by this much. So the call times out first,
+/// with a better message that names the service.
 const TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 type HttpSaga = Saga<Caller, Data>;
 
 impl Definition {
-    /// Builds the saga. Pass a [`Caller`] of the same definition to its `work`. A stopping worker
-    /// waits for each call in flight, for up to its `within`.
+    /// Builds the saga. When you call the saga's `work`, pass a [`Caller`] that was created from
+    /// the same definition. A stopping worker waits for each call in flight, for up to the step's
+    /// `within`.
     pub fn saga(&self) -> Saga<Caller, Data> {
         let mut saga = match self.format {
             Format::One => Saga::define(self.name(), self.version()),

@@ -11,7 +11,7 @@ use super::template::{Piece, Text, Values};
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Target {
     pub origin: Origin,
-    /// The path and the query. Only they may contain template fields, so a run's data can't choose
+    /// The path and the query. Template fields are allowed only here, so a run's data can't choose
     /// the host.
     pub path: Text,
 }
@@ -96,8 +96,8 @@ fn url(text: &str) -> Result<Origin, String> {
     Ok(Origin::Url(format!("{}://{authority}", url.scheme_str().unwrap_or_default())))
 }
 
-/// Resolves a `Location` to a path and query on the host that sent it. Another host must not get
-/// the step's headers, which may carry secrets.
+/// Resolves a `Location` to a path and query on the host that sent the `Location`. Other hosts are
+/// refused, because the step's headers may carry secrets.
 pub(super) fn resolve(called: &Uri, location: &str) -> Result<String, &'static str> {
     const INVALID: &str = "is not a URL";
     let location = location.trim().split('#').next().unwrap_or_default();

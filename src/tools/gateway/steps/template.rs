@@ -1,7 +1,9 @@
-//! Text and JSON with fields of a run in them, such as `{input.customer.id}`.
+//! Templates: text and JSON that contain fields such as `{input.customer.id}`, which are filled in
+//! from a run.
 //!
-//! A template is parsed once, from the file. Values are inserted afterwards and encoded for their
-//! position, so no value is interpreted as a field, a variable, or a part of a URL or of JSON.
+//! A template is parsed once, when the saga's file is read. Values are inserted afterwards, and
+//! escaped to suit their position. So a value is never interpreted as a field, a variable, or URL
+//! or JSON syntax.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +13,7 @@ use ringfence_input::values;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-/// A run's data. It stays text, so long numbers and the order of fields are kept.
+/// A run's data. It is kept as JSON text, which preserves long numbers and the order of fields.
 pub type Data = Box<RawValue>;
 
 /// The characters to percent-encode: all but the unreserved characters of RFC 3986.
@@ -156,7 +158,7 @@ pub(super) fn url_encoded(text: &str) -> String {
 }
 
 impl Text {
-    /// Finds the fields, and replaces each `${NAME}` with its variable.
+    /// Finds the fields, and replaces each `${NAME}` with the variable's value.
     pub(super) fn parse(mut text: &str, scope: Scope<'_>) -> Result<Self, String> {
         let (mut pieces, mut literal) = (Vec::new(), String::new());
         while let Some(at) = text.find(['{', '}']) {

@@ -6,8 +6,9 @@ use tokio::time::Instant;
 
 use super::leases::Lease;
 
-/// Takes and releases a lock in a loop. The latency includes the release for a client's `own` lock,
-/// but only the wait for a contended lock.
+/// Takes and releases a lock in a loop. With `own`, each client has its own lock, and the latency
+/// covers both taking and releasing it. Otherwise all clients contend for one lock, and the latency
+/// covers only the wait.
 pub async fn locks(client: Client, own: bool, meter: Meter, number: usize) {
     let name = if own { format!("{PREFIX}locks/{number}") } else { format!("{PREFIX}lock") };
     let mut lease = None;
@@ -40,7 +41,8 @@ async fn lock(
     Ok(())
 }
 
-/// Campaigns until it leads, and resigns. Measures the wait.
+/// Repeatedly campaigns until this client is the leader, and then resigns. Measures how long each
+/// campaign waits.
 pub async fn elect(client: Client, meter: Meter) {
     let mut lease = None;
     while let Some(begun) = meter.next().await {

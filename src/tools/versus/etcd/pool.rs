@@ -7,7 +7,7 @@ use ringfence_bench::{Workload, workload::CALLS_AT_ONCE};
 
 use crate::load::Load;
 
-/// The connections, spread evenly over the nodes, and the size of the workload.
+/// The connections, which are spread evenly over the servers. Also holds the size of the workload.
 pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,

@@ -36,7 +36,7 @@ impl Board {
         *self.since() = Since { cleared: Instant::now(), done: Vec::new() };
     }
 
-    /// The longest gap between two successes of each kind, in milliseconds.
+    /// For each kind of operation, the longest gap between two successes, in milliseconds.
     pub fn longest_gaps(&self) -> serde_json::Value {
         let since = self.since();
         let longest = |kind| {

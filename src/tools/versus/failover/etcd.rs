@@ -53,7 +53,8 @@ async fn take(mut client: Client, number: usize, board: Board) {
             Some(held) => {
                 board.note(Kind::Grant);
                 let _ = done(client.unlock(held.key())).await;
-                // Renewing the lease after each grant is frequent enough to keep it alive.
+                // Renew the lease each time the lock is granted, which is often enough to keep the
+                // lease alive.
                 if let Some((mut keeper, _)) = done(client.lease_keep_alive(id)).await {
                     let _ = done(keeper.keep_alive()).await;
                 }

@@ -1,10 +1,12 @@
-//! `ringfence-versus-failover`: clients of etcd or ZooKeeper that keep writing, locking and
-//! watching, as those of the failover example do on Ringfence. `scripts/failover` kills the leader
-//! meanwhile.
+//! `ringfence-versus-failover` runs etcd or ZooKeeper clients that keep writing, locking and
+//! watching, while `scripts/failover` kills the leader. The `failover` example does the same for
+//! Ringfence.
 //!
-//! It reads commands from standard input, one on each line, and exits when the input ends. `clear`
-//! resets the measurements. `tell` prints a JSON object with the longest gaps since then between
-//! writes, between grants, and between events.
+//! The program reads commands from standard input, one on each line, and exits when the input ends:
+//!
+//! - `clear` resets the measurements.
+//! - `tell` prints the longest gaps since the last `clear`, as a JSON object. It reports the gaps
+//!   between writes, between lock grants, and between watch events.
 
 mod board;
 mod etcd;

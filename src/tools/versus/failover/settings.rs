@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The number of writers, and also of clients that take their own locks.
+/// The number of clients that write. The same number of clients each take a lock of their own.
 pub const CLIENTS: usize = 8;
 /// The pause between a client's calls, so that the CPU isn't the bottleneck.
 pub const PAUSE: Duration = Duration::from_millis(5);

@@ -1,4 +1,4 @@
-//! The clients for ZooKeeper. Each knows all nodes, and fails over by itself.
+//! The clients for ZooKeeper. Each client knows all servers, and fails over by itself.
 
 use anyhow::Result;
 use tokio::task::JoinSet;
@@ -51,7 +51,7 @@ async fn write(client: Client, key: String, board: Board) {
     }
 }
 
-/// Takes an uncontended lock in a loop. After a failed attempt, it deletes the nodes that are left.
+/// Takes an uncontended lock in a loop. Deletes any nodes that a failed attempt has left behind.
 async fn take(client: Client, queue: String, board: Board) {
     loop {
         match once(&client, &queue, &board).await {
@@ -70,14 +70,15 @@ async fn once(client: &Client, queue: &str, board: &Board) -> Result<(), Error> 
     let (_, sequence) = client.create(&format!("{queue}/claim-"), b"", &EPHEMERAL_SEQUENTIAL).await?;
     let mine = format!("claim-{sequence}");
     if client.list_children(queue).await?.iter().min() != Some(&mine) {
-        // A failed attempt has left a node ahead of this one.
+        // An earlier, failed attempt has left its node ahead of this attempt's node in the queue.
         return Err(Error::NodeExists);
     }
     board.note(Kind::Grant);
     client.delete(&format!("{queue}/{mine}"), None).await
 }
 
-/// Watches the writers' keys. It watches again after a reconnect, which can lose the watch.
+/// Watches the writers' keys. Sets the watch again after a reconnect, because a reconnect can lose
+/// it.
 async fn watch(client: Client, directory: String, board: Board) {
     loop {
         if let Ok(mut watcher) = client.watch(&directory, AddWatchMode::PersistentRecursive).await {

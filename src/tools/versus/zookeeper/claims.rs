@@ -1,5 +1,5 @@
-//! Locks, elections and semaphores by ZooKeeper's usual recipes: a queue of sequential nodes, of
-//! which the first ones are the owners.
+//! Locks, elections and semaphores, built with ZooKeeper's usual recipes: clients form a queue of
+//! sequential nodes, and the nodes at the front are the owners.
 
 use ringfence_bench::{Meter, workload::PREFIX};
 use tokio::time::Instant;
@@ -7,7 +7,7 @@ use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error};
 
 use super::paths::path;
 
-/// Options for a node in the queue, which is deleted with its session.
+/// Options for a node in the queue. Such a node is deleted when its session ends.
 const EPHEMERAL_SEQUENTIAL: CreateOptions<'static> = CreateMode::EphemeralSequential.with_acls(Acls::anyone_all());
 /// The prefix of the names of the nodes in a queue.
 const NAME: &str = "claim-";
@@ -52,8 +52,8 @@ pub async fn semaphore(client: Client, permits: usize, meter: Meter) {
     }
 }
 
-/// Records the error, if there is one. A success needs nothing, because the caller recorded it at
-/// the grant.
+/// Records the error, if there is one. Does nothing on success, because the caller already recorded
+/// the success when the lock was granted.
 fn failed(done: Result<(), Error>, begun: Instant, meter: &Meter) {
     if let Err(error) = done {
         meter.ended(begun, Err(error));
@@ -70,7 +70,8 @@ async fn leave(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
     client.delete(&format!("{queue}/{mine}"), None).await
 }
 
-/// Waits until `mine` is first. It watches only its predecessor, so a release wakes one client.
+/// Waits until the node `mine` is first in the queue. Watches only the preceding node, so a release
+/// wakes only one client.
 async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), Error> {
     loop {
         let children = sorted(client.list_children(queue).await?);
@@ -83,7 +84,8 @@ async fn wait_for_first(client: &Client, queue: &str, mine: &str) -> Result<(), 
     }
 }
 
-/// Waits until `mine` has a permit. It watches the whole queue, since any earlier node may leave.
+/// Waits until the node `mine` has a permit. Watches the whole queue, since any earlier node may
+/// leave.
 async fn wait_for_one_of(client: &Client, queue: &str, mine: &str, permits: usize) -> Result<(), Error> {
     loop {
         let (children, _, watcher) = client.get_and_watch_children(queue).await?;

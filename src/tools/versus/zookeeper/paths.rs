@@ -4,7 +4,8 @@ use ringfence_bench::workload::PREFIX;
 
 use crate::load::Load;
 
-/// A path below the prefix. It begins with a slash, and doesn't end with one.
+/// Returns the path of `below` under the prefix. The result begins with a slash, and doesn't end
+/// with one.
 pub fn path(below: &str) -> String {
     format!("/{PREFIX}{below}").trim_end_matches('/').to_owned()
 }

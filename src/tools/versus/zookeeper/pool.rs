@@ -14,7 +14,7 @@ use crate::load::Load;
 /// Options for a persistent node.
 const PERSISTENT: CreateOptions<'static> = CreateMode::Persistent.with_acls(Acls::anyone_all());
 
-/// The connections, spread evenly over the nodes, and the size of the workload.
+/// The connections, which are spread evenly over the servers. Also holds the size of the workload.
 pub struct Pool {
     connections: Vec<Client>,
     pub load: Load,

@@ -15,7 +15,8 @@ use super::{
 };
 use crate::load::Load;
 
-/// All clients watch, while the load's writers write over the same connections.
+/// Runs the workload: all clients watch, while `load.writers` writers write over the same
+/// connections.
 pub async fn run(plan: &Plan, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
     let begin = |number| {
         let client = pool.client(number);

@@ -1,4 +1,4 @@
-//! The cluster that all measurements share, and their output.
+//! The cluster that all measurements share, and the code that prints their results.
 
 use anyhow::Result;
 use ringfence_client::Client;

@@ -1,6 +1,7 @@
-//! Measures the patterns on a local cluster of three, beside plain puts in the same run.
+//! Measures the patterns on a local cluster of three. The same run also measures plain puts, as a
+//! baseline.
 //!
-//! It prints each figure with its goal, and fails only if a pattern gives a wrong result.
+//! The program prints each figure with its goal, and fails only if a pattern gives a wrong result.
 
 mod bench;
 mod puts;

@@ -1,4 +1,5 @@
-//! Measures saga runs per second, and the time until a killed worker's runs continue.
+//! Measures how many saga runs complete per second, and how long it takes until the runs of a
+//! killed worker continue.
 
 use std::{
     sync::{

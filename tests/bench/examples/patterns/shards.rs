@@ -42,7 +42,8 @@ impl Fleet {
 
     async fn even(&self, bench: &Bench, owners: usize) {
         until("even shares", async || {
-            // Each poll reads all claims, so poll slowly enough not to become the load.
+            // Each poll reads all claims, so poll slowly, or the polling itself would load the
+            // cluster.
             tokio::time::sleep(Duration::from_millis(80)).await;
             match Shards::describe(&bench.client, &self.name).await {
                 Ok(info) if info.members.len() == owners && info.is_even() => Ok(()),
@@ -90,8 +91,8 @@ async fn deaths(bench: &Bench) -> Result<()> {
     bench.median(&what, "at most 10", round).await
 }
 
-/// Simulates a rolling deployment: starts a new owner and stops an old one, until all are replaced.
-/// Returns the moves per share.
+/// Simulates a rolling deployment: starts a new owner and stops an old one, until all old owners
+/// are replaced. Returns how often a share moved, on average.
 async fn deploy(bench: &Bench, fleet: &Fleet, workers: &mut Vec<ShardWorker>, settle: bool) -> Result<f64> {
     let owners = workers.len();
     fleet.even(bench, owners).await;

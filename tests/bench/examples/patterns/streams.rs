@@ -1,4 +1,4 @@
-//! Measures appended events per second, and events per second that a consumer reacts to.
+//! Measures how many events per second are appended, and how many a consumer handles.
 
 use std::time::Instant;
 
@@ -20,7 +20,7 @@ pub async fn measure(bench: &Bench) -> Result<()> {
     bench.median("events a second that one consumer answers with a reaction", "", reactions).await
 }
 
-/// Lets each writer append to a stream of its own. Returns the events a second.
+/// Lets each writer append to a stream of its own. Returns the number of events per second.
 async fn append(streams: &Streams, writers: u64, appends: u64, batch: u64) -> Result<f64> {
     let (events, began) = (vec![Event::new("Added", json!("x".repeat(254))); batch as usize], Instant::now());
     let write = async |writer: u64| {

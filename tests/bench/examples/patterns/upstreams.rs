@@ -1,5 +1,5 @@
-//! Measures the overhead of a call, how fast a breaker override spreads, and the fleet's rate while
-//! gateways come and go.
+//! Measures the overhead of a call, how fast a breaker override reaches all callers, and the
+//! combined call rate of all gateways while some of them start and stop.
 
 use std::{
     hint::black_box,
@@ -95,8 +95,8 @@ async fn churn(bench: &Bench, round: usize) -> Result<Vec<f64>> {
     let put =
         format!("gateway route put {name} all --path / --to {name} --at {} --per-second {RATE}", service.local_addr()?);
     cli.text(&put.split(' ').collect::<Vec<_>>()).await;
-    // For each gateway: the second at which it starts, and the signals that it gets, each with its
-    // delay in seconds after the previous step.
+    // For each gateway: its start time in seconds, and the signals that it gets. Each signal has a
+    // delay in seconds, counted from the start or the previous signal.
     let lives: [(u64, &[(u64, Signal)]); 4] = [
         (0, &[(1, Signal::STOP), (3, Signal::CONT), (3, Signal::KILL)]),
         (0, &[(3, Signal::KILL)]),
@@ -142,8 +142,8 @@ async fn live(cli: &Cli, name: &str, start: u64, signals: &[(u64, Signal)]) -> R
     Ok(())
 }
 
-/// Returns the largest burst: the most by which the calls in any period exceed the rate limit times
-/// the period's length.
+/// Returns the largest burst. A period's burst is the number of calls in it beyond what the rate
+/// limit allows for a period of that length.
 fn largest_excess(arrivals: &[f64]) -> f64 {
     let excesses = arrivals.windows(2).scan(1.0, |excess: &mut f64, pair| {
         *excess = (*excess - RATE * (pair[1] - pair[0])).max(0.0) + 1.0;

@@ -1,6 +1,6 @@
-//! Every API gives the same authorization verdict: random roles, and random requests over gRPC,
-//! links, HTTP and etcd's API. All APIs that can express a request agree with each other and with a
-//! one-page model.
+//! Checks that every API makes the same authorization decision. The tests create random roles, and
+//! send random requests over gRPC, links, HTTP and etcd's API. All APIs that can express a request
+//! must agree with each other, and with the simple model in this file.
 
 mod operation;
 mod protocols;
@@ -28,7 +28,7 @@ const ROLE: &str = "some";
 /// Keys, and names of locks.
 const NAMES: [&str; 5] = ["a", "a/a", "a/b", "b", "b/a"];
 const PREFIXES: [&str; 5] = ["a", "a/", "a/a", "b", "b/"];
-/// All keys at which a rule or a request begins or ends, sorted.
+/// All keys at which the key range of a rule or a request begins or ends, sorted.
 const EDGES: [&str; 12] = ["a", "a/", "a/a", "a/b", "a/c", "a0", "b", "b/", "b/a", "b/b", "b0", "c"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,8 +51,9 @@ fn holds(keys: &Keys, key: &str) -> bool {
     }
 }
 
-/// The model: some rule must allow each key that the request touches. All keys between two edges
-/// get the same verdict, so the model checks only each edge and the key after it.
+/// The model: some rule must allow each key that the request touches. All keys between two
+/// neighbouring `EDGES` get the same verdict, so the model checks only each edge and the key right
+/// after that edge.
 fn model(rules: &[Rule], ask: &Operation) -> bool {
     let all = || Keys::Prefix("".into());
     let touched = match ask {
@@ -162,7 +163,7 @@ async fn check(admin: &Client, callers: &[Caller]) {
     assert!((1..ROLES * REQUESTS).contains(&allowed), "{allowed} requests were allowed; the test needs both verdicts");
 }
 
-/// Makes the roles, and an admin of this name.
+/// Creates the roles, and an admin user with this name.
 async fn add_admin(client: &Client, name: &str) {
     let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
     client.access().put_role(Role { name: "admin".to_owned(), rules: vec![everything] }).await.unwrap();

@@ -11,10 +11,11 @@ pub enum Operation {
     Put(&'static str),
     /// A put that returns the previous value.
     Replace(&'static str),
-    /// A put if there is no such key.
+    /// A put that succeeds only if the key doesn't exist yet.
     Create(&'static str),
     Delete(Keys),
-    /// If the first key exists, write the second one, else delete the third.
+    /// A transaction: if the first key exists, it writes the second key, and otherwise it deletes
+    /// the third.
     Txn([&'static str; 3]),
     OpenSession,
     Sessions,

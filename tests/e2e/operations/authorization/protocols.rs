@@ -58,7 +58,8 @@ impl fmt::Display for Caller {
 }
 
 impl Caller {
-    /// Returns all APIs of one connection. The admin closes the sessions that they open.
+    /// Returns one caller for each API, all using the same connection. `admin` is used to close the
+    /// sessions that these callers open.
     pub fn all(channel: &Channel, token: Option<&str>, admin: &Client) -> Vec<Self> {
         let channel = || channel.clone();
         let protocols = [
@@ -69,7 +70,8 @@ impl Caller {
         protocols.into_iter().map(|protocol| Self { protocol, token: token.map(str::to_owned) }).collect()
     }
 
-    /// Links, which the Rust client uses unless it has a token.
+    /// Returns a caller that uses links, the transport that the Rust client uses unless it has a
+    /// token.
     pub fn links(client: Client) -> Self {
         Self { protocol: Protocol::Links(client), token: None }
     }
@@ -227,7 +229,7 @@ impl Caller {
         }
         let request = request.body(tonic::body::Body::empty()).expect("a request");
         poll_fn(|context| channel.poll_ready(context)).await.expect("a connection");
-        // A client that drops the answer releases its lock.
+        // If the request takes a lock, dropping the response releases that lock.
         let answer = channel.call(request).await.expect("an answer");
         match answer.status().as_u16() {
             403 => Some(false),
@@ -328,7 +330,8 @@ impl Caller {
     }
 }
 
-/// Recognizes etcd's two authorization errors. The second goes to clients that haven't logged in.
+/// Recognizes etcd's two authorization errors. The error "user name is empty" goes to clients that
+/// haven't logged in.
 fn is_forbidden(message: &str) -> bool {
     ["permission denied", "user name is empty"].iter().any(|words| message.ends_with(words))
 }

@@ -21,7 +21,8 @@ pub struct Arguments {
     pub times: usize,
     pub tight: bool,
     pub json: bool,
-    /// Instead of failovers, run a full load for this many minutes.
+    /// If set, run a full load without faults for this many minutes, instead of measuring
+    /// failovers.
     pub undisturbed: Option<u64>,
     /// The run's name, which is part of the names of its networks.
     pub name: String,

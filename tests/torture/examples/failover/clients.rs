@@ -35,7 +35,8 @@ pub struct Pause {
     pub took: Duration,
 }
 
-/// The clients' successes since the last `clear`, and their stop flag. Clones share both.
+/// The clients' successes since the last `clear`, and the flag that stops the clients. Clones share
+/// both.
 #[derive(Clone, Default)]
 pub struct Successes {
     done: Arc<Mutex<Vec<(Kind, Instant)>>>,
@@ -76,15 +77,15 @@ impl Successes {
     }
 }
 
-/// Running clients, which stop when they are ended or dropped.
+/// Running clients. They stop when this value is ended or dropped.
 pub struct Clients {
     pub successes: Successes,
     working: JoinSet<()>,
 }
 
 impl Clients {
-    /// Starts `count` writers, `count` clients that take their own locks, and one watcher. Each
-    /// waits for `pause` between its calls.
+    /// Starts `count` writers, `count` clients that take their own locks, and one watcher. The
+    /// writers and the locking clients sleep for `pause` between their calls.
     pub async fn start(cluster: &Cluster, count: usize, pause: Duration) -> Result<Self> {
         let (successes, mut working) = (Successes::default(), JoinSet::new());
         for number in 0..count {

@@ -1,5 +1,5 @@
-//! Measures the disk's own stalls, by writing and syncing a page beside the servers' data in a
-//! loop.
+//! Measures stalls of the disk itself. A loop writes and syncs one page, in a file next to the
+//! servers' data.
 //!
 //! A shared disk sometimes stalls for 100 ms or more, and no server can acknowledge a write
 //! meanwhile. This measurement separates such stalls from the cost of a failover.
@@ -19,13 +19,13 @@ use std::{
 
 use anyhow::Result;
 
-/// The pause between two syncs, so that they don't delay the servers.
+/// The pause between two syncs, so that the measurement doesn't slow down the servers.
 const REST: Duration = Duration::from_millis(2);
 const PAGE: [u8; 4096] = [0x5a; 4096];
 /// The shortest sync that is recorded. Shorter ones are normal.
 const NOTED: Duration = Duration::from_millis(5);
 
-/// Measures until it is dropped.
+/// Measures the disk's sync times until this value is dropped.
 #[derive(Default)]
 pub struct Disk {
     /// The start and end of each slow sync.

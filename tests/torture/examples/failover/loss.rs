@@ -1,4 +1,4 @@
-//! Takes the leader away, and brings it back.
+//! Makes the cluster lose its leader, and brings that node back.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use ringfence_torture::firewall::{Firewall, Wanted};
 
 use crate::arguments::How;
 
-/// Applies one kind of loss to a cluster's nodes.
+/// Takes nodes out of a cluster in the way that `how` selects, and brings them back.
 pub struct Loss {
     how: How,
     cluster: Cluster,
@@ -41,7 +41,8 @@ impl Loss {
     /// Brings the node back, and waits until it follows a leader.
     ///
     /// # Errors
-    /// If it doesn't come back, or the cut dropped no packet on one of its links.
+    /// If the node doesn't come back, or if the firewall dropped no packet on one of the node's cut
+    /// links.
     pub async fn mend(&self, id: u64) -> Result<()> {
         let Some(firewall) = &self.firewall else {
             return Ok(self.cluster.start_node(id).await?);

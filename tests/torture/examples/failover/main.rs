@@ -1,9 +1,9 @@
 //! Measures how long clients wait when the leader is lost. It runs three servers, and repeatedly
 //! kills, stops or cuts off the leader. See `scripts/failover`.
 //!
-//! Clients keep writing, locking and watching. For each failover, and for all together, it prints
-//! the longest gap between writes, between grants, and between events. This is a benchmark; it
-//! asserts nothing.
+//! Clients keep writing, locking and watching. The program prints the longest gaps between writes,
+//! between lock grants, and between watch events, for each failover and overall. This is a
+//! benchmark; it asserts nothing.
 
 mod arguments;
 mod clients;
@@ -51,7 +51,7 @@ const CLIENTS_HOST: Host = Host::Machine(Machine::Client(1));
 /// The exit code after Ctrl-C or TERM.
 const INTERRUPTED: u8 = 130;
 
-/// Removes the named run's networks when it is dropped.
+/// Removes the named run's networks when this guard is dropped.
 struct CleanupGuard(String);
 
 impl Drop for CleanupGuard {
@@ -144,8 +144,8 @@ fn tightened(builder: Builder) -> Builder {
     builder.setting("heartbeat_ms", 20).setting("election_timeout_ms_min", 100).setting("election_timeout_ms_max", 200)
 }
 
-/// Prints one failover. For the pause in writes, it also prints when it began, and how much of it
-/// was spent in slow disk syncs.
+/// Prints the results of one failover. For the pause in writes, also prints when the pause began,
+/// and how much of it was spent in slow disk syncs.
 fn print(number: usize, leader: u64, pauses: [Pause; 3], disk: Duration, arguments: &Arguments) {
     let ([write, grant, event], after, disk) = (pauses.map(|pause| ms(pause.took)), ms(pauses[0].after), ms(disk));
     if arguments.json {

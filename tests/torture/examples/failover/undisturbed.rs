@@ -12,7 +12,7 @@ const CLIENTS: usize = 64;
 /// The interval at which the clients' successes are counted and cleared.
 const PERIOD: Duration = Duration::from_secs(1);
 
-/// Runs the load, and prints the number of elections, which is the growth of the term.
+/// Runs the load, and prints the number of elections, measured by how much the Raft term has grown.
 pub async fn watch(cluster: &Cluster, minutes: u64, arguments: &Arguments) -> Result<()> {
     let before = term(cluster).await?;
     let clients = Clients::start(cluster, CLIENTS, Duration::ZERO).await?;

@@ -1,14 +1,14 @@
-//! The hosts and paths that a route record covers. For an invalid record, this module guesses, and
-//! rather covers too much: requests for that route must not fall through to a route with fewer
-//! checks.
+//! Works out which hosts and paths a route record covers. For an invalid record, this module has to
+//! guess, and prefers to cover too much. Otherwise, requests meant for that route could fall
+//! through to a route with fewer checks.
 
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{paths, record::RouteRecord};
 
-/// An invalid record that names more paths or hosts than this is assumed to cover all paths or
-/// hosts.
+/// If an invalid record names more paths than this, it is assumed to cover all paths. The same goes
+/// for hosts.
 const GUESSES_MAX: usize = 32;
 /// Characters that begin a wildcard or a regular expression in the routes of other proxies and
 /// frameworks.
@@ -20,8 +20,9 @@ pub(super) struct Cover {
     /// The host, or `None` for all hosts.
     pub host: Option<String>,
     pub names: Vec<String>,
-    /// For a pattern, the literal text before its wildcard. The cover then includes every path
-    /// whose next segment begins with this text, even if a more specific route matches.
+    /// If the path is a pattern, the literal text between the last slash and the wildcard. The
+    /// cover then includes every path whose next segment begins with this text, even if a more
+    /// specific route matches.
     pub stem: Option<String>,
 }
 
@@ -42,7 +43,8 @@ impl Cover {
         Self { host: route.host.as_deref().map(host_key), names: names(&route.path).unwrap_or_default(), stem: None }
     }
 
-    /// Guesses what an invalid record was meant to cover. The list is empty if it names no path.
+    /// Guesses what an invalid record was meant to cover. The list is empty if the record names no
+    /// path.
     pub fn guess(record: &[u8]) -> Vec<Self> {
         let text = ringfence_input::text(record).unwrap_or_else(|_| String::from_utf8_lossy(record).into_owned());
         let paths = paths_in(&text);
@@ -111,7 +113,8 @@ fn hosts_in(text: &str) -> Option<Vec<String>> {
     (1..=GUESSES_MAX).contains(&hosts.len()).then(|| hosts.iter().map(plain).collect())?
 }
 
-/// Finds the values of all fields `path` and `paths` in text that resembles JSON, TOML or YAML.
+/// Finds the values of all fields named `path` or `paths` in text that resembles JSON, TOML or
+/// YAML.
 fn paths_in(text: &str) -> Vec<String> {
     let (lower, mut paths) = (text.to_ascii_lowercase(), Vec::new());
     for (at, key) in lower.match_indices("path") {
@@ -135,7 +138,8 @@ fn is_quote(letter: char) -> bool {
     "\"'“”‘’".contains(letter)
 }
 
-/// Reads a string in any quotes, or a bare path. Also returns the text after it.
+/// Reads a quoted string (with any kind of quotes) or an unquoted path. Returns the value and the
+/// remaining text.
 fn value(text: &str) -> Option<(String, &str)> {
     let mut strings = serde_json::Deserializer::from_str(text).into_iter::<String>();
     if let Some(Ok(string)) = strings.next() {

@@ -52,7 +52,7 @@ fn as_windows(segment: &str) -> &str {
     }
 }
 
-/// Merges slashes, and applies dot segments.
+/// Merges repeated slashes, and resolves `.` and `..` segments.
 fn resolved(path: &str) -> String {
     let mut segments = Vec::new();
     for segment in path.split('/') {
@@ -73,8 +73,8 @@ pub(super) fn index_of<R: AsRef<[u8]>>(records: impl IntoIterator<Item = R>) -> 
     index
 }
 
-/// Fuzzes request paths, one on each line. If the gateway admits a path without a token, no subset
-/// of `STEPS` may turn it into a protected path.
+/// Fuzzes request paths, one on each line. If the gateway admits a path without a token, then
+/// applying any subset of `STEPS` to that path must not yield a protected path.
 pub fn gateway_paths(bytes: &[u8]) {
     let index = index_of(ROUTES.map(|(path, jwt)| format!(r#"{{"path":"{path}","to":"a","jwt":{jwt}}}"#)));
     for line in bytes.split(|byte| *byte == b'\n') {

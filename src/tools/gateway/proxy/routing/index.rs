@@ -25,7 +25,7 @@ impl Stored {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Miss {
     NoRoute,
-    /// A server behind the gateway could interpret the path as that of another route.
+    /// A server behind the gateway could interpret the path so that it belongs to another route.
     Ambiguous,
     /// The path has routes only for these methods.
     Method(String),
@@ -35,7 +35,7 @@ pub(super) enum Miss {
 }
 
 struct Choice {
-    /// The method, or `None` for every method that no other route at this path names.
+    /// The method, or `None` to match every method that has no route of its own at this path.
     method: Option<String>,
     number: usize,
     route: Arc<RouteRecord>,
@@ -53,8 +53,8 @@ struct Node {
 }
 
 impl Node {
-    /// The node's precedence. The longest path wins. Among equally long paths, one that an invalid
-    /// or conflicting record blocks wins, and then one with a host.
+    /// The node's precedence. The longest path wins. Among equally long paths, a path that is
+    /// blocked by an invalid or conflicting record wins. After that, a path with a host wins.
     fn rank(&self) -> (usize, bool, bool) {
         (self.depth, self.closed_by.is_some(), self.has_host)
     }
@@ -75,7 +75,7 @@ pub(super) struct Index {
     /// The trie's nodes. Index 0 is the root for routes without a host.
     nodes: Vec<Node>,
     hosts: BTreeMap<String, usize>,
-    /// Pairs of records that match the same requests with different checks.
+    /// Pairs of records that match the same requests but require different checks.
     pub conflicts: Vec<(usize, usize)>,
 }
 
@@ -86,8 +86,8 @@ impl Default for Index {
 }
 
 impl Index {
-    /// Adds a record. An invalid record blocks the paths that it may cover, and those that its last
-    /// valid version covered.
+    /// Adds a record. An invalid record blocks the paths that it may cover, and also the paths that
+    /// its last valid version covered.
     pub fn add(&mut self, number: usize, stored: &Stored, last_valid: Option<&Stored>) {
         let Ok(route) = &stored.route else {
             let before = last_valid.map_or(&[][..], |before| &before.covers);
@@ -160,8 +160,8 @@ impl Index {
         Ok(choice.number)
     }
 
-    /// Returns the trie nodes with records that any interpretation of the path passes through,
-    /// lowest precedence first.
+    /// Follows every interpretation of the path through the trie, and returns the visited nodes
+    /// that hold records, lowest precedence first.
     fn reach(&self, host: &str, names: &[Name]) -> Result<Vec<&Node>, Miss> {
         let mut current: Vec<usize> = self.hosts.get(&host_key(host)).copied().into_iter().chain([0]).collect();
         let mut reached = current.clone();

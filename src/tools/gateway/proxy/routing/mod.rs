@@ -1,11 +1,14 @@
 //! Finds the route of a request.
 //!
-//! Invariant: a request goes to a route only if no common server could read its path as that of a
-//! more specific route, and no invalid record may cover it.
+//! Invariant: a request goes to a route only if both of these hold:
 //!
-//! `route` stores each `record` in the cluster. `paths` normalizes a path in every way that a
-//! server might, and `cover` says which paths a record covers, even an invalid one. `index`
-//! searches those, and `table` adds the running upstreams.
+//! - No common server could interpret the request's path as belonging to a more specific route.
+//! - No invalid record might cover the request.
+//!
+//! `record` defines a route's settings, and `route` stores them in the cluster. `paths` normalizes
+//! a path in every way that a server might. `cover` works out which paths a record covers, even if
+//! the record is invalid. `index` finds the record for a request, and `table` pairs each route with
+//! its running upstream.
 
 mod cover;
 pub mod fuzzing;

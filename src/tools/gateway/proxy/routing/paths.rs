@@ -1,14 +1,12 @@
-//! Reads a path as the gateway does, and as any server behind it might.
+//! Interprets a path as the gateway does, and as any server behind the gateway might.
 //!
-//! | a server may | for example |
-//! |---|---|
-//! | drop `;…` up to the next slash, before or after it decodes | Tomcat, Jetty |
-//! | decode `%2f`, and merge slashes | nginx, Flask, Go |
-//! | ignore case | Express, IIS |
-//! | read `\` as `/`, decode twice, and decode `%u002f` and full-width letters | IIS |
-//! | drop trailing dots and blanks, `::$DATA`, and a session such as `/(S(id))` | IIS |
-//! | end the path at a decoded `?`, `#` or NUL | a second proxy |
-//! | read `//name` as a host | programs that use a URL parser |
+//! - Tomcat and Jetty drop `;…` up to the next slash, before or after percent-decoding.
+//! - nginx, Flask and Go decode `%2f`, and merge slashes.
+//! - Express and IIS ignore case.
+//! - IIS reads `\` as `/`, decodes twice, and decodes `%u002f` and full-width letters.
+//! - IIS also drops trailing dots and blanks, `::$DATA`, and session ids such as `/(S(id))`.
+//! - A second proxy may cut the path off at a decoded `?`, `#` or NUL.
+//! - Programs that use a URL parser read `//name` as a host.
 
 use percent_encoding::percent_decode_str;
 
@@ -82,8 +80,8 @@ fn fold(name: &str) -> String {
     if name.bytes().all(|byte| byte.is_ascii_graphic()) {
         return name.to_ascii_lowercase();
     }
-    // Convert to upper case first, because the long s and the dotless i become ASCII only that way.
-    // Then drop the combining dot that lowercasing the dotted I leaves.
+    // Convert to upper case first, because the long s (ſ) and the dotless i (ı) become ASCII only
+    // that way. Lowercasing the dotted I (İ) leaves a combining dot behind, so drop that dot.
     let letters = name.chars().flat_map(char::to_uppercase).flat_map(char::to_lowercase);
     letters.filter(|letter| !"\t\r\n\u{307}".contains(*letter)).collect()
 }

@@ -1,4 +1,4 @@
-//! All settings of a route, and their checks.
+//! All settings of a route, and the code that validates them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,8 +14,8 @@ const RECORD_BYTES_MAX: usize = 64 << 10;
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 const IDLE_MS_DEFAULT: u64 = 300_000;
 const TIME_MS_MAX: u64 = 24 * 3600 * 1000;
-/// The accepted methods. Others are refused, because with a misspelled method, the intended
-/// requests would go to another route.
+/// The methods that a route may name. Other names are refused, because a misspelled method would
+/// send the intended requests to another route.
 const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE \
                        COPY LOCK MKCALENDAR MKCOL MOVE PROPFIND PROPPATCH REPORT SEARCH UNLOCK";
 
@@ -102,8 +102,8 @@ pub struct RouteRecord {
 }
 
 impl RouteRecord {
-    /// Reads JSON in any common encoding, and checks it. [`Routes`](super::Routes) also checks the
-    /// upstream's settings.
+    /// Parses JSON in any common text encoding, and validates the route. [`Routes`](super::Routes)
+    /// also validates the upstream's settings.
     ///
     /// # Errors
     /// A message that names the mistake and its line.
@@ -162,7 +162,7 @@ impl RouteRecord {
             let why = format!("the path {path:?} must be one plain prefix such as /api, without patterns or a query");
             return Err(("path", why));
         }
-        // In nginx, a leading dot is a wildcard.
+        // Refuse a leading dot, which the user may mean as a wildcard, as in nginx.
         let is_name = |host: &str| {
             !host.starts_with('.') && !host.contains("..") && check_address(&format!("http://{host}:1")).is_ok()
         };

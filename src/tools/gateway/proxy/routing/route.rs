@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::record::RouteRecord;
 
-/// The basic settings of a route, which says which requests go to which upstream. A
-/// [`RouteRecord`] has all settings.
+/// A route with only the basic settings. A route says which requests go to which upstream. For all
+/// settings, see [`RouteRecord`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Route {
@@ -73,7 +73,7 @@ impl From<Route> for RouteRecord {
 
 impl Route {
     /// Converts a record to a `Route`. Fails if the record has settings that `Route` lacks, because
-    /// a program that stored the route again would drop them.
+    /// those settings would be lost if a program stored the `Route` again.
     fn of(record: RouteRecord) -> Result<Self, String> {
         let whole = record.clone();
         let route = Self {
@@ -106,8 +106,8 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    /// Lowers the limits to the route's where those are stricter. Routes to one upstream share its
-    /// limits, so the strictest applies to all of them.
+    /// Lowers each limit to the route's value if that value is stricter. Routes to the same
+    /// upstream share its limits, so the strictest value applies to all those routes.
     pub fn tighten(&mut self, route: &RouteRecord) {
         fn lower<T: PartialOrd + Copy>(limit: &mut Option<T>, other: Option<T>) {
             if limit.is_none() || (other.is_some() && other < *limit) {
@@ -166,8 +166,8 @@ impl Routes {
         let mut limits = Limits::default();
         limits.tighten(route);
         limits.builder(&self.client, route).check().map_err(|error| {
-            // Find the faulty field from the message, which begins with the name of the invalid
-            // limit.
+            // The message begins with the name of the invalid limit, so use it to find the faulty
+            // field.
             let why = error.to_string();
             let fields = ["breaker", "at_once", "per_second", "local_per_second"];
             (fields.into_iter().find(|field| why.starts_with(field)).unwrap_or("at"), why)

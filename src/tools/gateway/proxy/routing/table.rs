@@ -33,8 +33,8 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Records the cause of a failed call, for `/health` and for the log, which polls once a
-    /// second.
+    /// Records the cause of a failed call. `/health` shows the cause, and a task that polls once a
+    /// second logs it.
     pub fn failed(&self, why: String) {
         *self.last_failure.lock() = Some((Instant::now(), why));
     }
@@ -82,7 +82,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
-    /// Builds the next table from records that are sorted by name. Unchanged upstreams keep their
+    /// Builds a new table from records that are sorted by name. Unchanged upstreams keep their
     /// circuit breakers and their shares of the rate limit.
     pub fn renewed(
         &self,
