@@ -1,4 +1,5 @@
-//! Service registration. Each instance holds a shared claim whose value has its address and health.
+//! Service registration. Each instance holds a shared claim, whose value contains the instance's
+//! address and health.
 
 use std::{fmt, net::Ipv6Addr, time::Duration};
 
@@ -19,11 +20,11 @@ use crate::{
 pub(crate) const TTL_DEFAULT: Duration = Duration::from_secs(10);
 /// Pause before a failed registration or watch is tried again.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
-/// How long a stopping process waits for an unreachable cluster. After that, it leaves its session
-/// to expire.
+/// How long a stopping process waits for an unreachable cluster. After that, the process gives up
+/// and lets its session expire.
 pub(crate) const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
-/// Maximum length of an address or a zone: enough for any DNS name with scheme and port. Each
-/// caller keeps all of them in memory.
+/// Maximum length of an address or a zone: enough for any DNS name with scheme and port. There is a
+/// limit because each caller keeps every instance's address and zone in memory.
 const TEXT_BYTES_MAX: usize = 300;
 
 /// Whether an instance wants calls.
@@ -66,7 +67,7 @@ pub struct Instance {
 
 impl Instance {
     /// Decodes an instance from its claim. Ignores ordinary keys, such as mirrored copies of
-    /// claims, because they never expire.
+    /// claims, because ordinary keys never expire.
     pub(crate) fn read(kv: &KeyValue) -> Option<Self> {
         let instance = serde_json::from_slice::<Self>(&kv.value).ok();
         let instance = instance.filter(|instance| kv.claim && check_address(&instance.address).is_ok());
@@ -88,8 +89,8 @@ pub struct Service {
     ttl: Duration,
 }
 
-/// The health that the cluster has stored for this instance, if any, or the error with which it
-/// refuses the registration.
+/// The health that the cluster has stored for this instance, if any, or the error with which the
+/// cluster refuses the registration.
 type Published = Result<Option<Health>>;
 
 impl Service {
@@ -111,8 +112,8 @@ impl Service {
         self
     }
 
-    /// Registers the instance as [`Health::Starting`] in the background, and again whenever its
-    /// claim is lost. [`Registration::published`] reports errors.
+    /// Registers the instance as [`Health::Starting`] in the background, and registers it again
+    /// whenever its claim is lost. [`Registration::published`] reports errors.
     pub fn register(self) -> Registration {
         let (health, wanted) = watch::channel(Health::Starting);
         let (report, published) = watch::channel(self.check().map(|()| None));
@@ -174,16 +175,17 @@ impl Service {
         }
         let Some(guard) = guard else { return };
         let leave = async {
-            // Announce the drain first. Otherwise callers would keep the vanished instance as a
-            // last resort.
+            // Publish `Draining` before closing the session. Otherwise callers would take the
+            // disappearance for a network partition, and keep the instance as a last resort.
             let _ = self.proclaim(&guard, Health::Draining).await;
             guard.session().close().await
         };
         let _ = timeout(CLOSE_TIME_MAX, leave).await;
     }
 
-    /// Makes a claim if there is none, and keeps its value current until it is lost. The claim is
-    /// kept after an error, so that a broken watch doesn't unregister the instance.
+    /// Acquires the instance's claim if necessary, and keeps the claim's value up to date until the
+    /// claim is lost. After an error the claim stays in `held`, so that a broken watch doesn't
+    /// unregister the instance.
     async fn hold(
         &self,
         held: &mut Option<LockGuard>,
@@ -214,8 +216,9 @@ impl Service {
         Ok(())
     }
 
-    /// Proclaims whenever the claim's value differs from the wanted health, until the claim is
-    /// gone. It watches the claim, because a delayed proclamation can overwrite a newer one.
+    /// Rewrites the claim's value whenever the value differs from the wanted health, until the
+    /// claim is gone. This needs a watch on the claim, because a delayed write can overwrite a
+    /// newer value.
     async fn correct(
         &self,
         guard: &LockGuard,
@@ -256,7 +259,7 @@ impl Service {
     }
 }
 
-/// Keeps an instance registered. Dropping it removes the instance in the background.
+/// Keeps an instance registered. Dropping the registration removes the instance in the background.
 #[derive(Debug)]
 #[must_use = "the instance is removed when this is dropped"]
 pub struct Registration {
@@ -265,12 +268,13 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// Changes the health of the instance. The cluster learns of it in the background.
+    /// Changes the health of the instance. The change is sent to the cluster in the background.
     pub fn set(&self, health: Health) {
         self.health.send_if_modified(|old| std::mem::replace(old, health) != health);
     }
 
-    /// Waits until the cluster has the health that was set last, also through outages. Cancel safe.
+    /// Waits until the cluster has stored the most recently set health. Keeps waiting during an
+    /// outage. Cancel safe.
     ///
     /// # Errors
     /// An invalid name or address, or a refusal such as a missing permission. After a refusal the
@@ -303,7 +307,7 @@ pub(crate) fn is_permanent(error: &ClientError) -> bool {
 /// Checks that an address is `host:port`, `http://host[:port]` or `https://host[:port]`.
 ///
 /// # Errors
-/// Any other text, with the forms that are accepted.
+/// If the address has any other form. The message lists the accepted forms.
 pub fn check_address(address: &str) -> Result<()> {
     if address.len() > TEXT_BYTES_MAX {
         return Err(Error::invalid(format!("an address has at most {TEXT_BYTES_MAX} bytes")));

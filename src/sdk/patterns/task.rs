@@ -1,4 +1,5 @@
-//! Background tasks and their pauses. Nothing here is random, so a simulation can be repeated.
+//! Background tasks, and the pauses between retries. Nothing here is random, so simulation runs are
+//! reproducible.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -6,7 +7,7 @@ use futures::FutureExt as _;
 use tokio::task::JoinHandle;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A spawned task that is aborted when this is dropped.
+/// A spawned task that is aborted when this handle is dropped.
 #[derive(Debug)]
 pub(crate) struct Task(JoinHandle<()>);
 
@@ -27,7 +28,7 @@ impl Drop for Task {
     }
 }
 
-/// Runs the application's code, and turns a panic into its message.
+/// Runs the application's code, and returns the panic message as an error if the code panics.
 pub(crate) async fn catch_panic<T>(future: impl Future<Output = T>) -> Result<T, String> {
     AssertUnwindSafe(future).catch_unwind().await.map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
@@ -35,8 +36,8 @@ pub(crate) async fn catch_panic<T>(future: impl Future<Output = T>) -> Result<T,
     })
 }
 
-/// The pause after this many failures in a row: 100 ms, doubled each time up to `max`, minus a
-/// jitter of up to a quarter that `seed` determines.
+/// The pause after this many failures in a row. It starts at 100 ms and doubles with each failure,
+/// up to `max`. A jitter derived from `seed` then shortens the pause by up to a quarter.
 pub(crate) fn backoff(failures: u32, max: Duration, seed: u64) -> Duration {
     let full = Duration::from_millis(100 << failures.saturating_sub(1).min(30)).min(max);
     full - full / 1024 * (hash(seed, failures.into()) % 256) as u32

@@ -1,7 +1,7 @@
 //! A typed copy of a prefix, kept current by one watch.
 //!
 //! Invariant: the contents equal the cluster's state at the view's revision, and that revision
-//! never goes back.
+//! never decreases.
 
 use std::{
     collections::BTreeMap,
@@ -27,15 +27,15 @@ use crate::{
     task::Task,
 };
 
-/// The progress interval of an idle watch, and the pause before a failed watch is reopened.
+/// How often an idle watch reports progress. Also the pause before a failed watch is reopened.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 /// The view counts as behind after three missed heartbeats.
 const BEHIND_AFTER: Duration = Duration::from_secs(3);
 
 /// A typed copy of all keys under a prefix. Reads are local; keys are given without the prefix.
 ///
-/// Clones share the copy and its watch, which ends with the last clone. During an outage the view
-/// keeps its last contents.
+/// Clones share the copy and its watch. The watch ends when the last clone is dropped. During an
+/// outage the view keeps its last contents.
 pub struct View<T> {
     shared: Arc<Shared<T>>,
     changes: watch::Receiver<()>,
@@ -68,8 +68,9 @@ type Change<T> = (Vec<u8>, Option<Result<T, String>>);
 type Decode<T> = Box<dyn Fn(&KeyValue) -> Result<T, String> + Send + Sync>;
 
 impl<T: Send + Sync + 'static> View<T> {
-    /// Opens a view and waits until it has every write that was acknowledged before this call.
-    /// A value that `decode` refuses is absent, and listed by [`View::unreadable`].
+    /// Opens a view and waits until it has every write that was acknowledged before this call. If
+    /// `decode` fails for a value, the view leaves that key out, and [`View::unreadable`] lists the
+    /// key.
     ///
     /// # Errors
     /// [`Error::Client`] if the cluster is unreachable or refuses the watch.
@@ -92,7 +93,7 @@ impl<T: Send + Sync + 'static> View<T> {
         Self::launch(client, prefix.into(), decode, true)
     }
 
-    /// Starts a view. Without `keeps_contact` it makes no quorum read each second, so
+    /// Starts a view. If `keeps_contact` is false, the view skips its once-a-second quorum read, so
     /// [`View::behind`] doesn't notice a lost quorum.
     pub(crate) fn launch<E: Display>(
         client: &Client,
@@ -126,7 +127,7 @@ impl<T> View<T> {
     /// Waits for the first contents.
     ///
     /// # Errors
-    /// The error of the last attempt to load them. The view keeps trying.
+    /// The error of the last attempt to load the contents. The view keeps trying.
     pub async fn loaded(&self) -> Result<()> {
         self.until(|status| status.revision.is_some() || status.error.is_some()).await;
         self.error().filter(|_| !self.is_loaded()).map_or(Ok(()), Err)
@@ -137,13 +138,14 @@ impl<T> View<T> {
         self.shared.status.borrow().revision.is_some()
     }
 
-    /// Why the view has no watch now, such as a permission that was revoked. The view keeps trying.
+    /// The error that currently keeps the view from watching, such as a revoked permission. The
+    /// view keeps trying.
     pub fn error(&self) -> Option<Error> {
         self.shared.status.borrow().error.clone()
     }
 
-    /// The time since the view last heard from a cluster with a majority, once that exceeds three
-    /// seconds.
+    /// The time since the view last heard from a cluster with a majority. `None` unless that time
+    /// exceeds three seconds.
     pub fn behind(&self) -> Option<Duration> {
         let silence = self.shared.status.borrow().heard.elapsed().max(self.shared.contact.silence());
         Some(silence).filter(|silence| *silence > BEHIND_AFTER)
@@ -169,7 +171,8 @@ impl<T> View<T> {
         self.len() == 0
     }
 
-    /// Calls `reader` with all values as of one revision. Updates wait until it returns.
+    /// Calls `reader` with all values as of one revision. The view isn't updated until `reader`
+    /// returns.
     pub fn read<R>(&self, reader: impl FnOnce(Revision, &BTreeMap<String, Arc<T>>) -> R) -> R {
         // Take a recursive read lock, because `reader` may call the view again.
         let contents = self.shared.contents.read_recursive();
@@ -187,8 +190,8 @@ impl<T> View<T> {
         self.read(|revision, _| revision)
     }
 
-    /// Waits until the view has reached a revision, which may be that of a write outside the
-    /// prefix. Waits through outages. Cancel safe.
+    /// Waits until the view has reached a revision. The revision may come from a write outside the
+    /// prefix. Keeps waiting during an outage. Cancel safe.
     pub async fn wait_for(&self, revision: Revision) {
         let mut patience = Duration::from_millis(2);
         // Request progress repeatedly, because the member may not have reached the revision when it
@@ -199,8 +202,8 @@ impl<T> View<T> {
         }
     }
 
-    /// Waits until the contents have changed since this clone last returned from this call.
-    /// Loading counts as a change. Cancel safe.
+    /// Waits until the contents have changed since this method last returned for this clone. The
+    /// initial load counts as a change. Cancel safe.
     pub async fn changed(&mut self) {
         // This can't fail, because `shared` keeps the sender alive.
         let _ = self.changes.changed().await;
@@ -281,7 +284,7 @@ impl<T> Updater<T> {
         let present = self.client.kv().get_with(GetOptions::prefix(&self.prefix).count_only()).await?.revision;
         let mut watcher = self.client.watch(WatchOptions::prefix(&self.prefix).snapshot().progress(HEARTBEAT)).await?;
         // Holds a new snapshot until it is complete. A snapshot from a lagging member also stays
-        // here until it has caught up with the contents that it replaces.
+        // here until its revision has caught up with the view's current contents.
         let mut staged: Option<Contents<T>> = None;
         loop {
             let item = tokio::select! {

@@ -1,4 +1,4 @@
-//! A real Ringfence server for each test of an application, with faults on demand.
+//! Starts a real Ringfence server for each test of an application, and injects faults on demand.
 //!
 //! ```no_run
 //! # async fn example() -> ringfence_client::Result<()> {
@@ -10,11 +10,12 @@
 //! # }
 //! ```
 //!
-//! The server is the program in the variable `RINGFENCED`, or else `ringfenced` in cargo's target
-//! directory or on `PATH`. It has one member, a free port and a temporary directory. It ends when
-//! its [`TestServer`] is dropped, or when the test's process is killed.
+//! The kit runs the program that the environment variable `RINGFENCED` names. Without that
+//! variable, the kit looks for `ringfenced` in cargo's target directory, and then on `PATH`.
+//! Each server is a one-member cluster with a free port and a temporary data directory. The server
+//! stops when its [`TestServer`] is dropped, or when the test's process is killed.
 //!
-//! Calls panic when they fail, as assertions do.
+//! The kit's methods panic on failure, as assertions do.
 
 #![warn(missing_docs)]
 
@@ -66,7 +67,7 @@ impl TestServer {
     /// through [`LockGuard::lost`](ringfence_client::LockGuard::lost).
     ///
     /// # Panics
-    /// If nobody holds it, or during an outage.
+    /// If nobody holds the lock, or if called during an outage.
     pub async fn lose(&self, name: impl AsRef<[u8]>) {
         assert!(self.process.lock().is_some(), "a lock can't be taken away during an outage");
         let (name, locks) = (name.as_ref(), self.client().locks());
@@ -85,7 +86,7 @@ impl TestServer {
     /// their locks if the outage outlasts their TTL.
     ///
     /// # Panics
-    /// During another outage, or if the server doesn't start again.
+    /// If called during another outage, or if the server doesn't start again.
     pub async fn outage<T>(&self, meanwhile: impl Future<Output = T>) -> T {
         drop(self.process.lock().take().expect("the server is already down"));
         let output = meanwhile.await;

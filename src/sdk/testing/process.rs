@@ -11,13 +11,13 @@ use std::{
 const READY: &str = "ringfenced is ready on ";
 const OPTIONS: [&str; 4] = ["--dev", "--stop-with-stdin", "--founding-wait-ms=0", "--disk-reserve-bytes=1048576"];
 
-/// A running server. Dropping this kills it. The server also stops when the test's process ends,
-/// because that closes its standard input.
+/// A running server. Dropping this value kills the server. The server also stops when the test's
+/// process ends, because the server's standard input is then closed.
 #[derive(Debug)]
 pub struct Process(Child);
 
 impl Process {
-    /// Returns the server once it is ready, with its address.
+    /// Starts the server, waits until it is ready, and returns it with its address.
     pub async fn start(directory: &Path, listen: &str) -> (Self, String) {
         let program = program();
         let log = directory.join("server.log");
@@ -43,8 +43,8 @@ impl Process {
     }
 }
 
-/// Finds `ringfenced`: in `RINGFENCED`, in Cargo's target directory (one level above the test's
-/// binary), or on `PATH`.
+/// Finds `ringfenced`: at the path in the variable `RINGFENCED`, in Cargo's target directory (one
+/// level above the test's binary), or on `PATH`.
 fn program() -> PathBuf {
     let named = env::var_os("RINGFENCED").filter(|path| !path.is_empty()).map(PathBuf::from);
     let built = || Some(env::current_exe().ok()?.parent()?.with_file_name("ringfenced")).filter(|path| path.is_file());

@@ -34,7 +34,7 @@ pub fn with_commands(command: Command) -> Command {
     command.subcommands([completions, man_pages])
 }
 
-/// `ringfenced completions`.
+/// Runs `ringfenced completions`.
 pub fn completions(mut command: Command, matches: &ArgMatches) -> ExitCode {
     let shell = *matches.get_one::<Shell>("shell").expect("clap requires the shell");
     // Generate into a buffer, because `generate` panics if a write fails, for example on a closed
@@ -50,7 +50,7 @@ pub fn completions(mut command: Command, matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// `ringfenced man-pages`.
+/// Runs `ringfenced man-pages`.
 pub fn man_pages(command: Command, matches: &ArgMatches) -> ExitCode {
     let directory: &Path = matches.get_one::<PathBuf>("directory").expect("clap requires the directory");
     match std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command, directory)) {

@@ -4,5 +4,5 @@
 pub const WRONG_CONFIGURATION: u8 = 2;
 /// The server can't start, or an offline command such as `restore` has failed.
 pub const CANNOT_START: u8 = 3;
-/// The server can't go on.
+/// The server had started, but can't continue.
 pub const CANNOT_GO_ON: u8 = 4;

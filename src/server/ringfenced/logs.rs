@@ -13,7 +13,8 @@ const QUIET: &str = "openraft=error,sled=warn,h2=warn,hyper=warn,hyper_util=warn
 /// The log target that stands for the whole server in directives.
 const SERVER: &str = "ringfence_server";
 
-/// The modules of [`SERVER`] that directives may name, each with the log target that it maps to.
+/// The names that a directive may append to [`SERVER`], each with the real log target that the name
+/// stands for.
 const PARTS: &[(&str, &str)] = &[
     ("account", "ringfence_service::account"),
     ("api", "ringfence_grpc"),
@@ -35,7 +36,7 @@ const PARTS: &[(&str, &str)] = &[
     ("watch", "ringfence_service::watch"),
 ];
 
-/// Log targets of released versions, and their names today.
+/// Log targets from earlier releases, each with its current name.
 const RENAMED: &[(&str, &str)] = &[("ringfence_raft::standing", "ringfence_raft::participation")];
 
 /// Starts logging. Returns the trace exporter, if traces are configured. Call it once.
@@ -69,9 +70,9 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     collector
 }
 
-/// Expands the directives for `ringfence_server` to the server's crates. The bare name covers all
-/// of them, and `ringfence_server::PART` maps to its target in `PARTS`. A directive that names a
-/// crate directly takes precedence.
+/// Expands the directives for `ringfence_server` to the server's crates. `ringfence_server` alone
+/// covers all those crates, and `ringfence_server::PART` maps to the target that `PARTS` lists for
+/// that part. A directive that names a crate directly takes precedence.
 fn expand(given: &Targets) -> Targets {
     let meant = given.iter().flat_map(|(target, level)| {
         PARTS.iter().filter_map(move |(part, place)| Some((target_for(target, part, place)?, level)))
@@ -95,8 +96,8 @@ fn target_for(target: &str, part: &str, place: &str) -> Option<String> {
     (inside.is_empty() || inside.starts_with("::")).then(|| format!("{place}{inside}"))
 }
 
-/// Installs a hook that logs a panic and ends the process. A server that ran on without the
-/// panicked task could break its guarantees.
+/// Installs a hook that logs a panic and ends the process. If the server kept running without the
+/// task that panicked, it could break its guarantees.
 fn log_panics() {
     let before = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,6 +1,6 @@
-//! ringfenced, the Ringfence server: reads its configuration, runs a
-//! [`Server`](ringfence_server::server::Server) until a signal, and reports in its exit code how it
-//! ended.
+//! `ringfenced`, the Ringfence server. It reads its configuration, and runs a
+//! [`Server`](ringfence_server::server::Server) until a signal arrives. The exit code says why the
+//! server stopped.
 
 mod documents;
 mod exit;

@@ -23,7 +23,7 @@ use crate::{
     output::{say, wrong_configuration},
 };
 
-/// `ringfenced restore`.
+/// Runs `ringfenced restore`.
 pub fn restore(matches: &ArgMatches) -> ExitCode {
     let settings = match load_restore(matches, typed::variable) {
         Ok(settings) => settings,
@@ -60,7 +60,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Reports a panic of sled as damage in the data directory `source`.
+/// Installs a panic hook that reports a panic in sled as damage to the data directory `source`.
 fn report_damage_behind_panics(source: &Path) {
     let (before, database) = (std::panic::take_hook(), source.join("log").join("db"));
     std::panic::set_hook(Box::new(move |panic| {
@@ -104,7 +104,8 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         true => format!("an etcd, revision {}", backup.revision),
         false => {
             let taken = wall_time(backup.taken_wall_ms);
-            // A data directory records the cluster's id but not its name, so print the id then.
+            // If the source is a data directory, the cluster's name is unknown, so print the
+            // cluster's id instead.
             let cluster = match backup.cluster_name.as_str() {
                 "" => format!("{:016x}", backup.cluster),
                 name => format!("{name:?}"),
@@ -153,7 +154,7 @@ fn wall_time(ms: u64) -> String {
     }
 }
 
-/// `ringfenced check`.
+/// Runs `ringfenced check`.
 pub fn check(matches: &ArgMatches) -> ExitCode {
     let Some(directory) = matches.get_one::<PathBuf>("directory") else { return failed("no directory") };
     match matches.get_one::<PathBuf>(offline::COPIES) {
@@ -162,8 +163,8 @@ pub fn check(matches: &ArgMatches) -> ExitCode {
     }
 }
 
-/// Runs the check in a child process. sled panics at some kinds of damage, and the parent reports
-/// that like any other damage.
+/// Runs the check in a child process. Some kinds of damage make sled panic, and the parent process
+/// then reports the panic like any other damage.
 fn check_in_child(directory: &Path) -> ExitCode {
     let copies = match tempfile::Builder::new().prefix("ringfenced-check-").tempdir() {
         Ok(copies) => copies,

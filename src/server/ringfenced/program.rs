@@ -39,7 +39,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A repeat of the first signal within this time is ignored, because `timeout` and other wrappers
 /// signal both the process and its group.
 const ECHO_TIME: Duration = Duration::from_millis(500);
-/// How often a full disk is checked.
+/// How often the server checks whether a full disk has space again.
 const DISK_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub fn main() -> ExitCode {
@@ -81,7 +81,7 @@ pub fn main() -> ExitCode {
             None => run(&loaded, stdin).await,
         }
     });
-    // A task that doesn't end must not hold up the process.
+    // Use a timeout, so that a task that never ends can't keep the process from exiting.
     runtime.shutdown_timeout(Duration::from_millis(200));
     drop(loaded);
     code
@@ -94,8 +94,8 @@ fn workers() -> usize {
     std::thread::available_parallelism().map_or(1, |processors| processors.get().saturating_sub(1).max(1))
 }
 
-/// Returns a channel that gets one message when standard input ends. If `is_watched` is false, it
-/// never gets one.
+/// Returns a channel that gets one message when standard input ends. If `is_watched` is false, the
+/// channel never gets a message.
 fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
     let (sender, receiver) = mpsc::channel(1);
     if is_watched {
@@ -206,7 +206,7 @@ async fn wait_for_space(settings: &Settings) {
     tracing::info!("the disk has free space again");
 }
 
-/// Prints that the server is ready, and where its data are. Never returns.
+/// Prints that the server is ready, and where its data is stored. Never returns.
 async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible {
     let settings = &loaded.settings;
     let seen = server.ready().await;
@@ -224,7 +224,7 @@ async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible 
     std::future::pending().await
 }
 
-/// Warns the operator if the client port is open beyond this machine without TLS or without access
+/// Warns the operator if the client port is reachable from other machines, and lacks TLS or access
 /// control.
 fn warn_if_open(server: &Server, settings: &Settings) {
     let address = server.address();
@@ -277,8 +277,8 @@ struct Signals {
 }
 
 impl Signals {
-    /// Waits for the next signal and returns its name. Ignores an immediate repeat of the first.
-    /// Cancel safe.
+    /// Waits for the next signal and returns its name. Ignores an immediate repeat of the first
+    /// signal. Cancel safe.
     async fn next(&mut self) -> &'static str {
         loop {
             let name = tokio::select! {

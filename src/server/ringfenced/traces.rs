@@ -1,8 +1,8 @@
 //! Exports traces to a collector with OTLP over gRPC.
 //!
-//! [Spans](ringfence_service::trace) wait in a bounded queue, and are sent in batches. Spans that
-//! don't fit, or that the collector refuses, are counted and dropped, so no request waits for the
-//! collector.
+//! [Spans](ringfence_service::trace) wait in a bounded queue, and are sent in batches. If the queue
+//! is full or the collector refuses a batch, those spans are counted and dropped. So no request
+//! ever waits for the collector.
 
 use std::{
     borrow::Cow,
@@ -48,7 +48,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping server waits for the collector to accept the remaining spans.
 const END_PATIENCE: Duration = Duration::from_millis(500);
 
-/// The variables that name the CAs of the collector's certificate.
+/// The environment variables that name the CA file for verifying the collector's certificate.
 const CERTIFICATES: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_CERTIFICATE", "OTEL_EXPORTER_OTLP_CERTIFICATE"];
 
 /// The `tracing` layer that queues the server's spans.
@@ -76,7 +76,7 @@ pub fn begin(settings: &Settings) -> Result<Option<(Spans, Collector)>, String> 
 }
 
 impl Collector {
-    /// Exports spans while `work` runs, and flushes the rest afterwards.
+    /// Exports spans while `work` runs, and flushes the remaining spans afterwards.
     pub async fn during<T>(mut self, settings: &Settings, work: impl Future<Output = T>) -> T {
         for wrong in &self.ignored {
             tracing::warn!("{wrong}; the variable is ignored");
@@ -209,7 +209,7 @@ impl Visit for SpanFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         match (field.name(), value) {
             ("name", _) => value.clone_into(&mut self.name),
-            // An unparsable state is dropped, as the W3C specification requires.
+            // An unparsable `tracestate` is dropped, as the W3C specification requires.
             ("state", _) => self.state = value.parse().unwrap_or_default(),
             ("error", _) => self.error = Some(value.to_owned()),
             ("kind", "server") => self.kind = Some(SpanKind::Server),

@@ -7,8 +7,8 @@ use ringfence_service::{Callers, trace::Trace};
 /// The header in which etcd clients send their token.
 const TOKEN: &str = "token";
 
-/// Attaches the caller's service to a request that has credentials or a trace. Protocols get it
-/// with [`ringfence_service::Service::for_request`].
+/// If a request has credentials or a trace, attaches a `Service` that acts for that caller. The
+/// protocols retrieve the service with [`ringfence_service::Service::for_request`].
 pub fn identify<B>(callers: &Callers, mut request: Request<B>) -> Request<B> {
     let certificate = request.extensions().get::<CertificateName>().map(|CertificateName(name)| &**name);
     let (token, trace) = (token(request.headers()), request.extensions().get::<Trace>().copied());

@@ -1,4 +1,4 @@
-//! The client port: gRPC, links, etcd's API and HTTP on one socket.
+//! The client port. One socket serves gRPC, the native client's links, etcd's API and HTTP.
 
 use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_grpc::{backup::Backups, cluster::Cluster, transport};
@@ -9,7 +9,7 @@ use crate::port::Backend;
 #[cfg(not(madsim))]
 use crate::{callers::identify, measured};
 
-/// Builds the state of the native API and of etcd's API that all connections share.
+/// Builds the state that all connections share, for the native API and for etcd's API.
 fn protocols(
     Backend { callers, members, settings, stopping, .. }: &Backend<'_>,
 ) -> (Cluster, ringfence_etcd::Frontend) {
@@ -23,7 +23,7 @@ fn protocols(
     (Cluster::new(service.clone(), members.clone(), backups), etcd)
 }
 
-/// Serves the port until `closing`.
+/// Serves the port until `closing` fires.
 #[cfg(not(madsim))]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let ((cluster, etcd), callers) = (protocols(backend), backend.callers.clone());
@@ -45,7 +45,8 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
 }
 
-/// Serves the port until `closing`. Simulated gRPC has its own listener, which opens only now.
+/// Serves the port until `closing` fires. Simulated gRPC has its own listener, which opens only
+/// now.
 #[cfg(madsim)]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let (cluster, etcd) = protocols(backend);
@@ -68,7 +69,8 @@ fn lasts(path: &str) -> bool {
     ringfence_etcd::transport::LASTING.contains(&path) || transport::LASTING.contains(&path)
 }
 
-/// The routes of all requests that aren't gRPC, behind the guard against foreign pages.
+/// The routes for all requests that aren't gRPC. A guard in front of the routes refuses requests
+/// from other sites' web pages.
 #[cfg(not(madsim))]
 fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &ringfence_etcd::Frontend) -> axum::Router {
     let (service, callers) = (callers.anonymous().clone(), callers.clone());

@@ -1,5 +1,5 @@
-//! The fuzz targets: every parser of outside input. `scripts/fuzz` runs them, and the tests below
-//! replay their corpora.
+//! The fuzz targets, one for each parser of external input. `scripts/fuzz` runs the targets, and
+//! the tests below replay their corpora.
 
 use std::path::Path;
 
@@ -53,7 +53,7 @@ mod tests {
 
     use super::*;
 
-    /// Replays the fuzzers' seeds and findings.
+    /// Replays the fuzzers' seed inputs, and the failing inputs that the fuzzers have found.
     #[test]
     fn no_corpus_input_causes_a_panic() {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
@@ -102,7 +102,7 @@ mod tests {
         let corpora = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fuzz/corpus"));
         for directory in fs::read_dir(corpora).unwrap() {
             let name = directory.unwrap().file_name().into_string().unwrap();
-            // The gateway's own tests replay these two.
+            // The gateway's own tests replay these two corpora.
             let is_gateways = ["gateway_paths", "gateway_routes"].contains(&name.as_str());
             assert!(is_gateways || ALL.iter().any(|(target, _)| *target == name), "nothing takes {name}");
         }

@@ -1,13 +1,16 @@
-//! The Ringfence server: its configuration, its start and stop, and its ports.
+//! The Ringfence server: its configuration, its startup and shutdown, and its ports.
 //!
-//! The state itself is `ringfence-core`: pure, and the same on every member. `ringfence-raft`
-//! replicates it and keeps it on disk. `ringfence-service` serves requests, and the crates in
-//! `src/protocols` speak the protocols. [`server`] assembles these parts, and is the place to start
-//! reading; `docs/architecture.md` has the picture.
+//! - `ringfence-core` is the deterministic state machine, which is the same on every member.
+//! - `ringfence-raft` replicates the state and stores it on disk.
+//! - `ringfence-service` serves requests.
+//! - The crates in `src/protocols` implement the client protocols.
 //!
-//! The same sources run in simulation under `--cfg madsim`. The parts that the simulation lacks
-//! (health, reflection, HTTP, signals, limits on sockets, TLS) are confined to `ringfence-listen`,
-//! the protocols' transports, the ports and the program.
+//! [`server`] assembles these crates, so start reading there. `docs/architecture.md` has a diagram.
+//!
+//! The same source code runs in simulation under `--cfg madsim`. The simulation has no health
+//! checks, gRPC reflection, HTTP, signals, socket limits or TLS. The code for those features is
+//! confined to `ringfence-listen`, the protocols' transports, this crate's port modules and the
+//! `ringfenced` binary.
 
 #[cfg(not(madsim))]
 mod callers;

@@ -1,5 +1,6 @@
 //! Counts and times the client port's requests for the [metrics](ringfence_metrics) and for their
-//! [traces](ringfence_service::trace). Calls on links are counted where they are read.
+//! [traces](ringfence_service::trace). Calls that arrive over a link are counted by the code that
+//! reads the link.
 
 use std::{
     borrow::Cow,
@@ -24,8 +25,8 @@ use ringfence_service::{
 use ringfence_tls::Served;
 use tonic::{Code, Status};
 
-/// gRPC's status header. It is in the headers of a response without a body, and otherwise in the
-/// trailers.
+/// gRPC's status header. A response without a body has the status in its headers; any other
+/// response has it in its trailers.
 const STATUS: &str = "grpc-status";
 /// The path prefix of etcd's JSON gateway.
 const ETCD_JSON: &str = "/v3/";
@@ -43,7 +44,7 @@ pub fn certificates() -> Vec<Certificate> {
     served.iter().map(|served| Certificate { port: port(served), ends_s: served.ends.as_secs() }).collect()
 }
 
-/// A request in progress. Dropping this records its end.
+/// A request in progress. Dropping this value records that the request has ended.
 pub struct Ongoing {
     protocol: &'static Requests,
     /// The method's name for the metrics; `None` until the method is known to exist.
@@ -72,7 +73,8 @@ impl Ended {
 }
 
 impl Ongoing {
-    /// Starts measuring, and stores the request's trace in its extensions for the handler.
+    /// Starts measuring, and stores the request's trace in the request's extensions, where the
+    /// handler finds it.
     fn begin<B>(protocol: &'static Requests, service: &Service, request: &mut http::Request<B>, ended: Ended) -> Self {
         let begun = Instant::now();
         let span = service.span(trace(request.headers()).as_deref(), begun);
@@ -82,8 +84,8 @@ impl Ongoing {
         Self { protocol, method: None, begun, ended, is_stream: false, span }
     }
 
-    /// Starts measuring a gRPC call. Its path says whether it belongs to the native API or to
-    /// etcd's.
+    /// Starts measuring a gRPC call. The path shows whether the call belongs to the native API or
+    /// to etcd's API.
     pub fn call<B>(service: &Service, request: &mut http::Request<B>) -> Self {
         let path = request.uri().path();
         let protocol = if ringfence_etcd::transport::is_served(path) { &ETCD } else { &GRPC };
@@ -98,7 +100,7 @@ impl Ongoing {
         ongoing
     }
 
-    /// Wraps a call's answer, so that the call ends with its last byte.
+    /// Wraps a call's answer, so that the measurement ends with the answer's last byte.
     pub fn answered(mut self, answer: Answer) -> Answer {
         match answer {
             Answer::Unary(outcome) => {
@@ -135,7 +137,7 @@ impl Ongoing {
     }
 }
 
-/// The trace that the client names (W3C Trace Context).
+/// Returns the trace context from the client's headers (W3C Trace Context).
 fn trace(headers: &HeaderMap) -> Option<Cow<'_, str>> {
     let parent = headers.get("traceparent")?.to_str().ok()?;
     let states = headers.get_all("tracestate").iter().filter_map(|state| state.to_str().ok());
@@ -151,7 +153,7 @@ impl Drop for Ongoing {
     fn drop(&mut self) {
         let outcome = self.ended.outcome();
         // A call may be cancelled before it is routed, so its method may not exist. Use the name as
-        // a label only if it is already known.
+        // a label only if the metrics already have that label.
         let is_sure = |method: &&str| outcome != Outcome::Cancelled || self.protocol.knows(method);
         let method = self.method.as_deref().filter(is_sure).unwrap_or("other");
         match self.ended {
@@ -176,8 +178,8 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     ongoing.ended = Ended::Request(Outcome::of_http(answer.status().as_u16()));
     ongoing.method = match answer.extensions().get::<&'static Route>() {
         Some(route) => Some(format!("{} {}", route.method, route.path)),
-        // Clients can send any path, so use it as a metric label only if it was found or is already
-        // known.
+        // Clients can send any path, so use it as a metric label only if the request succeeded or
+        // the metrics already have that label.
         None => {
             let is_found = matches!(answer.status(), StatusCode::OK | StatusCode::NOT_MODIFIED);
             Some(path).filter(|path| is_found || protocol.knows(path))
@@ -186,7 +188,7 @@ pub async fn request(State(service): State<Service>, mut request: Request, next:
     answer.map(|body| axum::body::Body::new(Followed { body, ongoing }))
 }
 
-/// A response body that ends the request's measurement when it is dropped.
+/// A response body that ends the request's measurement when the body is dropped.
 struct Followed<B> {
     body: B,
     ongoing: Ongoing,

@@ -18,20 +18,22 @@ pub struct Port {
     pub key: &'static str,
     /// `None` if the port is turned off.
     pub address: Option<SocketAddr>,
-    /// The function that serves it.
+    /// What the port serves, and the function that does so.
     pub serves: Serves,
 }
 
 /// The two kinds of ports.
 pub enum Serves {
-    /// A client protocol, with its optional TLS. It is served once the member has started.
+    /// A port for a client protocol, with optional TLS. The port is served once the member has
+    /// started.
     Protocol(Serve, Option<Tls>),
-    /// Health and metrics, served also while the member starts and stops.
+    /// A port for health checks and metrics. The port is served even while the member is starting
+    /// or stopping.
     Monitoring(fn(SocketAddr, AccountSlot) -> BoxFuture<'static, io::Result<JoinHandle<()>>>),
 }
 
-/// A function that serves a port's connections until the `Stopping` signal, and then lets their
-/// calls finish.
+/// A function that serves a port's connections until the `Stopping` signal, and then lets the calls
+/// in progress finish.
 pub type Serve = fn(Incoming, &Backend<'_>, Stopping) -> BoxFuture<'static, ()>;
 
 /// A port's TLS.
@@ -41,9 +43,9 @@ pub type Tls = ringfence_tls::Acceptor;
 #[cfg(madsim)]
 pub type Tls = std::convert::Infallible;
 
-/// The parts of a started member that the functions which serve ports need.
+/// The parts of a started member that are needed to serve a port.
 pub struct Backend<'a> {
-    /// Gives each caller its service.
+    /// Authenticates callers, and gives each one a `Service` that acts for that caller.
     pub callers: Callers,
     /// The cluster's members.
     pub members: Members,
@@ -53,7 +55,7 @@ pub struct Backend<'a> {
     pub redis: Arc<ringfence_redis::Shared>,
     /// Whether this member is ready.
     pub readiness: Readiness,
-    /// The signal that the server stops.
+    /// Signals that the server is stopping.
     pub stopping: Stopping,
     /// The server's configuration.
     pub settings: &'a Settings,
@@ -98,7 +100,7 @@ impl Ports {
     }
 }
 
-/// The ports for health and metrics. Dropping this closes them.
+/// The ports for health and metrics. Dropping this value closes the ports.
 #[derive(Default)]
 pub struct Monitoring(Vec<JoinHandle<()>>);
 
@@ -115,8 +117,9 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// Stops accepting connections and calls, and waits up to `patience` for the open ones. Returns
-    /// whether all have ended. Any that remain end when the process exits.
+    /// Stops accepting connections and calls, and waits up to `patience` for the open connections
+    /// to end. Returns whether they all ended in time. Any remaining connections are closed when
+    /// the process exits.
     pub async fn stop(mut self, patience: Duration) -> bool {
         self.closing.stop();
         let all_ended = timeout(patience, join_all(&mut self.tasks)).await.is_ok();

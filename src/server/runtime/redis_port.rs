@@ -16,7 +16,7 @@ pub fn shared(settings: &Settings, replica: &Arc<Replica>, members: &Members) ->
 }
 
 /// Returns the Redis addresses to advertise, without and with TLS. If a port listens on the client
-/// port's IP or on all addresses, its host is taken from `client_address`.
+/// port's IP or on all addresses, the advertised host is taken from `client_address`.
 pub fn addresses(settings: &Settings) -> [String; 2] {
     let host = settings.node.client_address.rsplit_once(':').map_or("", |(host, _)| host);
     let address = |listen: SocketAddr| match listen.ip() {
@@ -26,7 +26,8 @@ pub fn addresses(settings: &Settings) -> [String; 2] {
     [settings.redis.listen, settings.redis.tls_listen].map(|listen| listen.map(address).unwrap_or_default())
 }
 
-/// Accepts connections until `closing`. Open connections close by themselves when the member stops.
+/// Accepts connections until `closing` fires. Open connections close by themselves when the member
+/// stops.
 #[cfg(not(madsim))]
 pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;
@@ -42,7 +43,7 @@ pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing
     incoming.take_until(async move { closing.wait().await }).for_each(accept).boxed()
 }
 
-/// Serves the port until `closing`. Simulated connections have no certificate.
+/// Serves the port until `closing` fires. Simulated connections have no certificate.
 #[cfg(madsim)]
 pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let (shared, service) = (backend.redis.clone(), backend.callers.anonymous().clone());

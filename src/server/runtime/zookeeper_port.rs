@@ -6,7 +6,8 @@ use ringfence_replica::Stopping;
 
 use crate::port::Backend;
 
-/// Accepts connections until `closing`. Open connections close by themselves when the member stops.
+/// Accepts connections until `closing` fires. Open connections close by themselves when the member
+/// stops.
 #[cfg(not(madsim))]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;
@@ -35,7 +36,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     incoming.take_until(async move { closing.wait().await }).for_each(accept).boxed()
 }
 
-/// Serves the port until `closing`. Simulated connections have no address and no certificate.
+/// Serves the port until `closing` fires. Simulated connections have no address and no certificate.
 #[cfg(madsim)]
 pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     let (frontend, service) = (backend.zookeeper.clone(), backend.callers.anonymous().clone());

@@ -15,15 +15,16 @@ use crate::{
 
 /// The time between two progress reports.
 const PERIOD: Duration = Duration::from_secs(1);
-/// Operations that still run this long after the end count as failed.
+/// Operations that are still running this long after the end of the run count as failed.
 const GRACE: Duration = Duration::from_secs(10);
-/// Maximum number of histograms. Further workers share them, because each takes 100 kB and there
-/// may be 100 000 workers.
+/// Maximum number of histograms. If there are more workers, they share histograms, because each
+/// histogram takes 100 kB and there may be 100 000 workers.
 const HISTOGRAMS_MAX: usize = 64;
 
 /// Spawns the workers on this runtime, each with its number and a meter, and returns their
-/// measurements. A worker that still runs ten seconds after the end is dropped, and counts as one
-/// failure. At a fixed rate, each operation that was due but never began also counts as a failure.
+/// measurements. A worker that is still running ten seconds after the end of the run is cancelled,
+/// and counts as one failure. At a fixed rate, each operation that was due but never began also
+/// counts as a failure.
 ///
 /// Calls `progress` when the measurement begins, then every second, and at the end.
 ///
@@ -60,8 +61,8 @@ where
         ended = ended.max(Instant::now());
     }
     let stuck = working.len() as u64;
-    // Missed operations count only if a worker is still busy. Otherwise the workers gave up early,
-    // and the rate wasn't the cause.
+    // Count the operations that never began only if a worker is still busy. If no worker is busy,
+    // the workers gave up early, so a rate that was too high isn't the cause.
     let unfinished = Unfinished { stuck, left_out: if stuck > 0 { stage.left_out() } else { 0 } };
     working.shutdown().await;
     let mut latencies = histogram();

@@ -12,10 +12,10 @@ use crate::{
 /// The sequence numbers for one writer's writes. No two writers share a number.
 pub type Numbers = StepBy<RangeFrom<u64>>;
 
-/// Like [`drive`], but runs these watchers and at least one writer. Each writer gets its index,
-/// from 0. The report counts only the watchers as clients.
+/// Like [`drive`], but runs these watchers and at least one writer. Each writer is passed its
+/// index, starting at 0. The report's number of clients includes only the watchers.
 ///
-/// Dropping the future stops them all.
+/// Dropping the future stops the watchers and the writers.
 pub async fn fan_out<W, A, B>(
     plan: &Plan,
     watchers: Vec<W>,

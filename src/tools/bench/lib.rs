@@ -1,11 +1,14 @@
-//! A load generator that measures latencies. It knows no particular system: a worker is any future
-//! that begins and ends operations on its [`Meter`]. So the same code measures Ringfence, etcd and
-//! ZooKeeper.
+//! A load generator that measures latencies. It isn't tied to any system: a worker is any future
+//! that reports the start and end of each operation to its [`Meter`]. So the same code measures
+//! Ringfence, etcd and ZooKeeper.
 //!
-//! In a *closed loop*, each client begins its next operation when the last one ends. That measures
-//! throughput. At a fixed *rate*, operations are due at equal intervals, and each latency counts
-//! from the due time. That measures how long users wait, because a stalled system doesn't get fewer
-//! requests (Gil Tene's *coordinated omission*).
+//! In a *closed loop*, each client begins its next operation when the previous operation ends. This
+//! mode measures throughput.
+//!
+//! At a fixed *rate*, operations are scheduled at equal intervals, and each latency is measured
+//! from the scheduled time. This mode measures how long users would wait, because a stall also
+//! counts against all operations that were scheduled during the stall. That avoids what Gil Tene
+//! calls *coordinated omission*.
 
 mod drive;
 mod fan_out;

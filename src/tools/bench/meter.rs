@@ -30,7 +30,8 @@ pub(crate) struct Stage {
     pub ends: Instant,
     /// The start of the warm-up.
     pub begins: Instant,
-    /// At a fixed rate, the interval between two operations of all workers together.
+    /// At a fixed rate, the interval between consecutive operations, counting the operations of all
+    /// workers.
     pub distance: Option<Duration>,
     /// The number of operations handed out at a fixed rate.
     tickets: AtomicU64,
@@ -87,8 +88,9 @@ impl Meter {
     /// Returns `None` when the run is over. At a fixed rate, cancelling this future skips the
     /// operation.
     ///
-    /// At a fixed rate, a worker that is behind schedule returns at once, with a due time in the
-    /// past. Tokio's timer wakes workers up to a millisecond late, and the latencies include that.
+    /// At a fixed rate, if the worker is behind schedule, this call returns at once, with a due
+    /// time in the past. Tokio's timer wakes workers up to a millisecond late, and the latencies
+    /// include that delay.
     pub async fn next(&self) -> Option<Instant> {
         let stage = &self.stage;
         let Some(distance) = stage.distance else {
@@ -120,7 +122,7 @@ impl Meter {
     }
 
     /// Records a duration that isn't an operation's latency, such as the age of a lease's last
-    /// renewal. It is ignored outside the measured time.
+    /// renewal. Does nothing during the warm-up or after the end of the run.
     pub fn lasted(&self, time: Duration) {
         let now = Instant::now();
         if now >= self.stage.counts_from && now < self.stage.ends {

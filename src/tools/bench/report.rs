@@ -14,7 +14,7 @@ pub struct Progress {
     pub at: Duration,
     /// Operations so far.
     pub done: u64,
-    /// Operations since the previous progress report, which was at most a second ago.
+    /// Operations since the previous progress report. That report was at most a second ago.
     pub since_last: u64,
     /// Failures so far.
     pub errors: u64,

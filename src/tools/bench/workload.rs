@@ -19,20 +19,20 @@ pub enum Workload {
     Mixed,
     /// Take and release an uncontended lock.
     Lock,
-    /// Take and release one contended lock; measures the wait.
+    /// Take and release one contended lock; measures the wait for the lock.
     Handoff,
     /// Take and release a permit of a semaphore with half as many permits as clients; measures the
-    /// wait.
+    /// wait for the permit.
     Semaphore,
-    /// Win one contended election, and resign; measures the wait.
+    /// Win one contended election, and resign; measures the wait for the leadership.
     Elect,
     /// Watch all keys while other clients (--writers) write; measures the time from each write to
     /// its event.
     Watch,
     /// Renew a session in a loop; members batch renewals for up to half a second.
     Renew,
-    /// Hold a session with a TTL of ten seconds, renewed in the background as in applications;
-    /// measures, each second, the age of the last acknowledged renewal.
+    /// Hold a session with a TTL of ten seconds, which is renewed in the background; measures once
+    /// a second how old the last acknowledged renewal is.
     Hold,
 }
 
@@ -49,7 +49,7 @@ impl Workload {
         matches!(self, Self::Get | Self::StaleGet | Self::Mixed)
     }
 
-    /// Whether an operation is a write. `mixed_writes` decides that in the mixed workload.
+    /// Whether an operation is a write. In the mixed workload, the result is `mixed_writes`.
     #[must_use]
     pub fn writes(self, mixed_writes: bool) -> bool {
         self == Self::Put || (self == Self::Mixed && mixed_writes)
@@ -58,7 +58,7 @@ impl Workload {
 
 /// The default number of clients.
 pub const CLIENTS: u32 = 64;
-/// The default maximum of connections, which the clients share.
+/// The default maximum number of connections. Clients share the connections.
 pub const CONNECTIONS_MAX: u32 = 64;
 /// The default number of writers in the watch workload.
 pub const WRITERS: u32 = 1;
@@ -68,13 +68,14 @@ pub const KEYS: u32 = 1000;
 pub const VALUE_BYTES: u32 = 256;
 /// The default prefix of all written keys.
 pub const PREFIX: &str = "ringfence-bench/";
-/// Concurrent calls during setup and cleanup, such as writing keys and opening sessions.
+/// Maximum number of concurrent calls during setup and cleanup, such as calls that write keys or
+/// open sessions.
 pub const CALLS_AT_ONCE: usize = 256;
 /// The TTL of sessions and leases. They are renewed in the background, as in an application.
 pub const TTL: Duration = Duration::from_secs(10);
 
-/// The step with which clients walk through the keys. A prime far from powers of two keeps them on
-/// different keys.
+/// The distance between the numbers of the keys that a client uses in turn. A prime far from any
+/// power of two keeps the clients on different keys.
 const STRIDE: u64 = 7919;
 /// In the mixed workload, one in this many operations is a write.
 const MIXED: u64 = 5;
@@ -88,13 +89,13 @@ pub fn key(prefix: &str, number: u64, keys: u64) -> String {
 }
 
 /// Prefixes that together cover all keys, with at most a thousand keys each. Some systems can't
-/// delete many more at once.
+/// delete much more than a thousand keys in one request.
 pub fn thousands(prefix: &str, keys: u64) -> impl Iterator<Item = String> {
     (0..keys.div_ceil(1000)).map(move |number| format!("{prefix}keys/{number:05}"))
 }
 
-/// A client's sequence of operations. Each item says whether the mixed workload writes, and gives
-/// the key's number.
+/// A client's sequence of operations. Each item says whether the operation is a write in the mixed
+/// workload, and gives the key's number.
 pub fn walk(client: usize) -> impl Iterator<Item = (bool, u64)> {
     (client as u64..).map(|step| (step % MIXED == 0, step.wrapping_mul(STRIDE)))
 }

@@ -17,10 +17,10 @@ use crate::tokens::{self, Token};
 
 /// The role that `access on` grants to its caller.
 const ADMIN: &str = "admin";
-/// Shortest interval between checks whether a token needs renewal.
+/// Shortest interval between two checks of whether a token needs to be renewed.
 const RENEWAL_POLL_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_POLL_MAX: Duration = Duration::from_secs(60);
-/// Maximum size of a password file. A longer file can't be a password.
+/// Maximum size of a password file. A larger file surely doesn't contain just a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Runs an `access` subcommand, which switches the enforcement of access rules on or off.
@@ -42,15 +42,15 @@ pub async fn run(context: &Context, command: AccessCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Makes the caller an admin, and enforces the rules as that admin. The cluster refuses this if it
-/// would lock the caller out.
+/// Gives the caller the admin role, and then switches on access control as that admin. The cluster
+/// refuses to switch it on if that would lock the caller out.
 async fn switch_on(context: &Context, admin: Option<String>, password: &PasswordArgs) -> Result<(), Failure> {
     let access = context.client.access();
     let (principal, is_admin) = match access.who_am_i().await {
         Ok(me) if me.enforced => return Ok(()),
         Ok(me) => (me.principal, me.admin),
-        // The saved token may be from a former cluster at this address. Ignore its rejection,
-        // because the login below replaces it.
+        // The saved token may be from a former cluster at this address. Ignore that the cluster
+        // rejects the token, because the login below replaces the token.
         Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => {
             (String::new(), false)
         }
@@ -136,8 +136,8 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Changes a password. Admins don't need the current password. A user who enters it stays logged in
-/// afterwards.
+/// Changes a password. Admins don't need the current password. A user who enters the current
+/// password stays logged in after the change.
 async fn change_password(
     context: &Context,
     name: &str,
@@ -348,7 +348,8 @@ pub async fn can(context: &Context, args: CanArgs) -> Done {
     Ok(if allowed { exit::DONE } else { exit::NO })
 }
 
-/// Reads the password from its file, standard input or a prompt. With `new`, the prompt asks twice.
+/// Reads the password from the password file, standard input or a prompt. With `new`, the prompt
+/// asks twice.
 pub fn read_password(args: &PasswordArgs, name: &str, new: bool) -> Result<String, Failure> {
     let file = args.password_file.as_deref();
     let password = read_secret(file, &format!("Password of {}", escape(name.as_bytes())))?;

@@ -1,9 +1,9 @@
-//! Starts the command of a `run`: `ringfence` starts itself again with [`VERB`], and that process
-//! execs the command.
+//! Starts the child command of `lock run` and similar commands. `ringfence` spawns a second copy of
+//! itself with the subcommand [`VERB`], and that copy execs the child command.
 //!
-//! The extra step asks the kernel to kill the command if `ringfence` is killed. Otherwise nothing
-//! would stop the command when the lock is lost. Only the process itself can request this, and the
-//! setting survives `exec`.
+//! Before the exec, the copy asks the kernel to kill it if its parent `ringfence` dies. A process
+//! can request that only for itself, and the request survives `exec`. Without the request, the
+//! command would keep running after a killed `ringfence` has lost the lock.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt;
@@ -14,12 +14,12 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::owner;
 
-/// The hidden subcommand for the re-execution. Its first argument is the expected parent's process
-/// id, and the rest is the command to exec.
+/// The hidden subcommand with which `ringfence` spawns a copy of itself. Its first argument is the
+/// expected parent's process id, and the rest is the command to exec.
 pub const VERB: &str = "__become";
 
 /// Execs the command if the arguments (without the program's name) begin with `VERB`. Returns
-/// `None` if they don't, and a failure if the exec fails.
+/// `None` for any other arguments. Returns a failure if the exec fails.
 pub fn asked(mut arguments: impl Iterator<Item = OsString>) -> Option<Failure> {
     if arguments.next()? != VERB {
         return None;
@@ -66,7 +66,8 @@ fn not_found(program: &OsStr) -> Failure {
         return failed(format!("the interpreter that `{name}` names in its first line was not found"))
             .next("fix that line; if the file has Windows line ends, save it with Unix line ends");
     }
-    // Print only the name: the rest may be secret, and this message goes into logs.
+    // Print only the text before the first `=` or space. The rest may be secret, and this message
+    // ends up in logs.
     let end = text.find(|letter: char| letter == '=' || letter.is_whitespace()).unwrap_or(text.len());
     let (name, rest) = text.split_at(end);
     let (more, next) = match rest.chars().next() {
@@ -82,8 +83,8 @@ fn not_found(program: &OsStr) -> Failure {
 fn die_with(parent: u32) -> Result<(), Failure> {
     use nix::sys::{prctl, signal::Signal};
     prctl::set_pdeathsig(Signal::SIGKILL).map_err(|error| Failure::io("prctl", &error.into()))?;
-    // The parent may have died before the parent-death signal was set, so check that it is still
-    // there.
+    // The parent may have died before the parent-death signal was set, so check that the parent is
+    // still alive.
     if std::os::unix::process::parent_id() != parent {
         return Err(Failure::new(exit::LOST, "PARENT_GONE", "ringfence was killed before the command started")
             .next("run it again; the command was not started"));

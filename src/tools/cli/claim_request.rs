@@ -1,6 +1,7 @@
-//! The claim that a command asks for, and its name in messages.
+//! The claim that a command asks for, and how messages refer to that claim.
 //!
-//! A lock and an election are the same queue of claims. Only the words differ; see [`Noun`].
+//! A lock and an election are both a queue of claims. Only the wording of their messages differs;
+//! see [`Noun`].
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::output::escape;
 use crate::owner::owner;
 use crate::signals::exit_code;
 
-/// What a command claims. It selects the words in messages.
+/// The kind of thing that a command claims. The kind selects the wording of messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Noun {
     /// A lock, or a set of locks.
@@ -39,7 +40,7 @@ pub struct Request<'a> {
     pub noun: Noun,
     pub name: &'a str,
     pub mode: LockMode,
-    /// The other locks of a set.
+    /// The additional locks, if several locks are acquired together.
     pub others: &'a [(String, LockMode)],
     pub value: &'a [u8],
     pub lease: LeaseArgs,
@@ -90,7 +91,7 @@ impl<'a> Request<'a> {
         format!("the {kind} {}", names.join(" + "))
     }
 
-    /// The failure of a wait that a signal has ended.
+    /// Returns the failure to report when a signal interrupts the wait for the claim.
     pub fn interrupted(&self, signal: Signal) -> Failure {
         let message = format!("{signal} while waiting for {}; the claim is withdrawn", self.words());
         Failure::new(exit_code(signal as i32), "INTERRUPTED", message)

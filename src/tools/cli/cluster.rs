@@ -1,4 +1,5 @@
-//! `ringfence cluster`: status, members, add, promote, remove, transfer-leader.
+//! `ringfence cluster`, with the subcommands `status`, `members`, `add`, `promote`, `remove` and
+//! `transfer-leader`.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -40,9 +41,9 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     Ok(exit::DONE)
 }
 
-/// Warns if, now that the cluster has grown, a founding member that loses its disk could bootstrap
-/// a second cluster. The membership change is already done, so a failure to read the status is
-/// ignored.
+/// After the cluster has grown, warns about each founding member that could bootstrap a second
+/// cluster if it lost its disk. Errors in reading the status are ignored, because the membership
+/// change has already succeeded.
 async fn warn_of_unsafe_founders(context: &Context) {
     let Ok(status) = context.impatient().cluster().status(false).await else { return };
     for member in &status.members {
@@ -152,8 +153,8 @@ fn is_quarantined(member: &MemberStatus) -> bool {
     member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
-/// Whether the member's state differs from the others'. Such a member serves no linearizable reads,
-/// so it never reports that it has caught up.
+/// Whether the member's state differs from the state of the other members. Such a member serves no
+/// linearizable reads, so it never reports that it has caught up.
 fn differs(member: &MemberStatus) -> bool {
     is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
 }
@@ -211,7 +212,8 @@ fn status_lines(status: &ClusterStatus) -> String {
     lines.trim_end().to_owned()
 }
 
-/// Lists a member's alarms, why it doesn't serve, and the running members that it can't reach.
+/// Formats a member's problems: its alarms, the reason why it isn't serving, and any running
+/// members that it can't reach.
 fn trouble_lines(member: &MemberStatus, status: &ClusterStatus) -> String {
     let alarms = member.alarms.iter().map(|Alarm { kind, message, since_wall_ms, .. }| {
         format!("ALARM {kind}, since {}: {message}", wall_time(*since_wall_ms))
@@ -256,16 +258,16 @@ fn certificate_lines(member: &MemberStatus, now_wall_ms: u64) -> String {
     lines.collect()
 }
 
-/// Describes how full the state is, according to the leader, or else to any member that reports a
-/// limit.
+/// Describes how full the state is. Uses the leader's figures if available, and otherwise those of
+/// any member that reports a limit.
 fn state_line(status: &ClusterStatus) -> Option<String> {
     let knowing = || status.members.iter().filter(|member| member.state_bytes_max > 0);
     let leader = knowing().find(|member| Some(member.member.id) == status.leader);
     let member = leader.or_else(|| knowing().next())?;
     let (taken, most) = (member.state_memory_bytes, member.state_bytes_max);
     let whose = member.state_bytes_max_of.map_or_else(String::new, |id| format!(", which node {id} bears"));
-    // Report the state as full within 1/64 of the limit, because larger writes are already refused
-    // there.
+    // Report the state as full once it is within 1/64 of the limit, because large writes are
+    // already refused at that point.
     let full =
         if taken >= most - most / 64 { ": it is full, and takes no more keys until some are deleted" } else { "" };
     Some(format!("the state takes {} of memory, of at most {}{whose}{full}\n", size(taken), size(most)))

@@ -18,8 +18,8 @@ use crate::tokens::Login;
 /// The result of a command: its exit code, or why it failed.
 pub type Done = Result<u8, Failure>;
 
-/// Timeout for auxiliary requests, such as the status request that explains a failure. A member may
-/// take a second to query the other members for that.
+/// Timeout for auxiliary requests, such as the status request that explains a failure. To answer a
+/// status request, a member may need a second to query the other members.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale still work";
@@ -96,25 +96,26 @@ impl Context {
         Ok(self.builder.clone().build()?)
     }
 
-    /// Returns a client with a short deadline, for requests that aren't worth a long wait.
+    /// Returns a client with a short deadline, for requests that don't justify a long wait.
     pub fn impatient(&self) -> Client {
         self.client.with_deadline(self.timeout.min(STATUS_TIMEOUT))
     }
 
-    /// Returns a client whose reads have the requested freshness. Reads of keys don't use this, and
-    /// set the freshness in their own options.
+    /// Returns a client whose reads have the requested freshness. Commands that read keys don't
+    /// need this client, because they set the freshness in each read's options.
     pub fn reading(&self, read: ReadArgs) -> Client {
         self.client.with_freshness(freshness(read))
     }
 
-    /// Adds the likely cause to a failure: a missing login, or the state of a cluster that gave no
-    /// answer. If no member answers at all, it names the endpoints.
+    /// Adds the likely cause to a failure. If access was refused, the cause may be a missing login.
+    /// If the request got no answer, the cause comes from the cluster's status. If no member
+    /// answers the status request either, the message lists the endpoints.
     pub async fn explain(&self, mut failure: Failure) -> Failure {
         if matches!(failure.reason.as_str(), "FORBIDDEN" | "UNIDENTIFIED") {
             return self.login.explain(failure, &self.endpoints.0, self.tls.cert.is_some());
         }
-        // Only an unavailable cluster needs explaining. After a TLS trust error, the status request
-        // would fail in the same way.
+        // Ask for the status only if the cluster was unavailable. Don't ask after a TLS trust
+        // error, because the status request would fail in the same way.
         if !matches!(failure.code, exit::UNAVAILABLE | exit::UNKNOWN) || failure.reason == "UNTRUSTED" {
             return failure;
         }
@@ -133,8 +134,8 @@ impl Context {
                 failure.message += &format!(" (node {} is cut off from the leader)", status.answered_by);
             }
             Ok(status) if status.leader.is_none() || !has_majority(&status) => {
-                // Report a missing majority even if a leader is named: an isolated member may still
-                // believe that it leads.
+                // Report a missing majority even if the status names a leader: an isolated member
+                // may still believe that it leads.
                 let lacks = if has_majority(&status) { "leader" } else { "majority" };
                 failure.message += &format!(" (the cluster has no {lacks}, {})", reachable(&status));
                 if failure.code == exit::UNAVAILABLE {
@@ -149,7 +150,8 @@ impl Context {
     }
 }
 
-/// Why the member that answered isn't participating in its cluster, if it is waiting for something.
+/// If the member that answered is waiting for something before it participates in its cluster,
+/// returns what it is waiting for.
 fn own_wait(status: &ClusterStatus) -> Option<&str> {
     status.members.iter().find(|member| member.member.id == status.answered_by)?.waits_for.as_deref()
 }
@@ -170,7 +172,8 @@ pub fn freshness(read: ReadArgs) -> Freshness {
 }
 
 impl From<SettingsError> for Failure {
-    /// Rewords the error with the CLI's flags, which the client library doesn't know.
+    /// Rewords the error so that it names the CLI's flags, which the client library doesn't know
+    /// about.
     fn from(error: SettingsError) -> Self {
         match error {
             SettingsError::HttpsWithoutCa => Self::usage(

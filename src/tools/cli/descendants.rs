@@ -1,6 +1,7 @@
-//! Finds the processes of a command that have left its process group, as `timeout` and `setsid` do.
+//! Finds a command's descendant processes that have left the command's process group, as `timeout`
+//! and `setsid` do.
 //!
-//! It needs Linux's `/proc`, and finds nothing elsewhere.
+//! The search needs Linux's `/proc`, and finds nothing on other systems.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +10,8 @@ use nix::errno::Errno;
 use nix::sys::wait::{Id, WaitPidFlag, waitid};
 use nix::unistd::{Pid, getpid, getsid};
 
-/// The environment variable that ties an orphan to its command, since several may run at once.
+/// The environment variable that shows which command an orphaned process came from. It is needed
+/// because several commands may run at once.
 pub const MARK: &str = "RINGFENCE_COMMAND_ID";
 
 /// Returns a value for [`MARK`] that no other command has.
@@ -23,16 +25,17 @@ struct Process {
     parent: Pid,
     group: Pid,
     session: Pid,
-    /// Tells this process from a later one with the same id.
+    /// Distinguishes this process from a later process that reuses the id.
     start_time: u64,
 }
 
 /// The descendants of one command.
 pub struct Descendants {
-    /// The command's process id, which is also its group's.
+    /// The command's process id, which is also the id of its process group.
     command: Pid,
     mark: String,
-    /// The ids and start times found so far. These stay known after their parents have exited.
+    /// The id and start time of each descendant found so far. A descendant stays in this set even
+    /// after its parent has exited.
     found: BTreeSet<(Pid, u64)>,
     spares_daemons: bool,
 }
@@ -42,14 +45,16 @@ impl Descendants {
         Self { command, mark, found: BTreeSet::new(), spares_daemons: false }
     }
 
-    /// From now on, leaves out processes that have started their own session, and their children.
+    /// From now on, ignores daemons (processes that have started their own Unix session) and their
+    /// children.
     pub fn spare_daemons(&mut self) {
         self.spares_daemons = true;
     }
 
     /// Returns the running descendants that aren't in the command's group.
     pub fn outside_group(&mut self) -> Vec<Pid> {
-        // This program adopts orphans, so without children it has no descendants.
+        // This program adopts orphans, so any living descendant means that it has at least one
+        // child. If it has no children, skip the search.
         let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
         if waitid(Id::All, peek) == Err(Errno::ECHILD) {
             return Vec::new();
@@ -73,7 +78,8 @@ impl Descendants {
         outside
     }
 
-    /// Whether a process belongs to the command, whatever its parent is.
+    /// Whether a process is known to belong to the command, without looking at the process's
+    /// parent.
     fn is_root(&self, process: &Process) -> bool {
         process.group == self.command
             || self.found.contains(&(process.id, process.start_time))
@@ -89,7 +95,8 @@ fn has_mark(process: Pid, mark: &str) -> bool {
 
 #[cfg(target_os = "linux")]
 fn running() -> Vec<Process> {
-    // In a process namespace without its own `/proc`, the ids there would name other processes.
+    // If this PID namespace doesn't have its own `/proc`, the ids in `/proc` refer to other
+    // processes, so don't use them.
     if !procfs::process::Process::myself().is_ok_and(|own| own.pid == getpid().as_raw()) {
         return Vec::new();
     }

@@ -1,4 +1,5 @@
-//! Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.
+//! `ringfence elect`: runs a command as the leader, shows or observes the leader, proclaims a
+//! value, or resigns.
 
 use std::os::unix::ffi::OsStrExt;
 
@@ -83,7 +84,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Prints each leader until `count` is reached or standard output is closed.
+/// Prints each new leader, until `count` lines have been printed or standard output is closed.
 async fn observe(context: &Context, name: &str, count: Option<u64>) -> Done {
     tokio::select! {
         biased;

@@ -4,7 +4,7 @@
 pub const DONE: u8 = 0;
 /// The cluster understood the request and refused it.
 pub const REFUSED: u8 = 1;
-/// The command line, or what was read from standard input, is wrong.
+/// The command line or the data on standard input is invalid.
 pub const USAGE: u8 = 2;
 /// The answer is no: the requested key, session, member or leader doesn't exist, a comparison
 /// failed, or a backup is damaged.
@@ -13,13 +13,13 @@ pub const NO: u8 = 3;
 pub const UNAVAILABLE: u8 = 69;
 /// An internal error: a bug in the cluster or in this program.
 pub const INTERNAL: u8 = 70;
-/// A file, standard input or standard output failed.
+/// Reading or writing a file, standard input or standard output failed.
 pub const IO: u8 = 71;
 /// The lock or the leadership was not granted within the wait.
 pub const NOT_GRANTED: u8 = 74;
 /// The lock or the leadership was lost while it was needed.
 pub const LOST: u8 = 75;
-/// A write was sent, and no answer came: it may or may not have been done.
+/// A write was sent but not answered, so it may or may not have taken effect.
 pub const UNKNOWN: u8 = 76;
 /// The child command exists, but can't be executed.
 pub const NOT_EXECUTABLE: u8 = 126;
@@ -28,7 +28,7 @@ pub const NOT_FOUND: u8 = 127;
 /// The base of the exit code after a signal: the code is 128 plus the signal's number.
 pub const SIGNALLED: u8 = 128;
 
-/// The codes with what they mean, for `ringfence exit-codes` and for the manual.
+/// The exit codes and their meanings, for `ringfence exit-codes` and for the manual.
 pub const TABLE: &[(&str, &str)] = &[
     ("0", "done (for `run`: the command ended with 0)"),
     ("1", "refused: the cluster understood the request and will not do it; the message says why"),

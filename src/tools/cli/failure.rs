@@ -17,8 +17,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Creates a failure with this exit code, stable name and message. It gets the default hint for
-    /// the exit code.
+    /// Creates a failure with this exit code, stable name and message. The failure gets the default
+    /// hint for the exit code.
     pub fn new(code: u8, reason: &str, message: impl Into<String>) -> Self {
         Self { code, reason: reason.to_owned(), message: message.into(), next: usual_step(code).to_owned() }
     }
@@ -50,7 +50,7 @@ impl Failure {
         self.reason == CLOSED_OUTPUT
     }
 
-    /// Standard output failed.
+    /// Writing to standard output failed.
     pub fn output(error: &std::io::Error) -> Self {
         if error.kind() == std::io::ErrorKind::BrokenPipe {
             return Self::new(exit::DONE, CLOSED_OUTPUT, "standard output was closed");

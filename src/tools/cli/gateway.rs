@@ -1,4 +1,4 @@
-//! `ringfence gateway`: serves the stored routes, and changes them.
+//! `ringfence gateway`: runs the gateway, and manages its stored routes.
 
 use std::fs::File;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::output::{Object, Table, escape};
 use crate::signals::{Signals, exit_code};
 
 /// Maximum size of a route file. It is well above the limit for a stored route, so that an
-/// oversized route gets that check's clearer message.
+/// oversized route fails the stored route's size check, which has a clearer message.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const DRAIN_DEFAULT: Duration = Duration::from_secs(1);
 
@@ -92,7 +92,8 @@ fn options(args: &GatewayArgs) -> Result<GatewayOptions, Failure> {
     })
 }
 
-/// Binds a listener. Also returns the bound address, which differs from the given one for port 0.
+/// Binds a listener. Also returns the bound address, which differs from the given address if the
+/// given port is 0.
 async fn bind(option: &str, address: &str) -> Result<(TcpListener, String), Failure> {
     let failed = |error| {
         Failure::io(&format!("{option} {address:?}"), &error)

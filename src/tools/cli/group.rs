@@ -1,4 +1,5 @@
-//! Signals and stops all processes of a command: its process group, and its other descendants.
+//! Sends signals to all of a command's processes, and stops them. That covers the command's process
+//! group and its other descendants.
 
 use std::time::Duration;
 
@@ -10,15 +11,16 @@ use tokio::process::Child;
 use crate::descendants::Descendants;
 use crate::{orphans, signals};
 
-/// Interval for polling whether all processes have ended. The system sends no notification.
+/// Interval for polling whether all processes have ended. Polling is needed because the system
+/// sends no notification.
 const POLL: Duration = Duration::from_millis(20);
-/// How long to wait after KILL. An unkillable process, such as one on a dead disk, must not keep
-/// the lock.
+/// How long to wait after KILL. An unkillable process, such as one that is stuck on a dead disk,
+/// must not keep the lock from being released.
 const KILL_WAIT: Duration = Duration::from_secs(1);
 
 /// The processes of a command.
 pub struct Group {
-    /// The command's process id, which is also its group's.
+    /// The command's process id, which is also the id of its process group.
     pub id: Pid,
     descendants: Descendants,
     was_asked_to_end: bool,
@@ -31,7 +33,8 @@ impl Drop for Group {
 }
 
 impl Group {
-    /// Takes charge of a command that has just started with this [mark](crate::descendants::MARK).
+    /// Starts tracking a command that was just spawned with this [mark](crate::descendants::MARK)
+    /// in its environment.
     pub fn new(id: Pid, mark: String) -> Self {
         orphans::leave_to_its_parent(id);
         Self { id, descendants: Descendants::new(id, mark), was_asked_to_end: false }
@@ -47,12 +50,13 @@ impl Group {
         let _ = killpg(self.id, signal);
     }
 
-    /// Sends a signal and then CONT, since a stopped process reacts only to KILL until it is
+    /// Sends a signal and then CONT, since a suspended process reacts only to KILL until it is
     /// resumed.
     pub fn forward(&mut self, signal: Signal) {
         if signals::asks_to_end(signal) {
             self.was_asked_to_end = true;
-            // Record the descendants now, while their parents still lead to them.
+            // Record the descendants now. Once their parents have exited, they can't be found
+            // through their parent ids.
             self.descendants.outside_group();
         }
         self.send(signal);
@@ -78,7 +82,8 @@ impl Group {
     /// Sends TERM to all remaining processes, and KILL after the grace period or at the deadline.
     /// Returns whether the command had exited and left processes running.
     ///
-    /// A command that exited by itself may have started a daemon on purpose, so that keeps running.
+    /// A command that exited by itself may have started a daemon on purpose, so daemons are left
+    /// running in that case.
     pub async fn end(&mut self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) -> bool {
         let status = child.try_wait().ok().flatten();
         if !self.was_asked_to_end && status.is_some_and(|status| status.code().is_some()) {
@@ -100,9 +105,10 @@ impl Group {
         status.is_some()
     }
 
-    /// Waits until no process is left. `repeated` goes to those that were forked meanwhile.
+    /// Waits until no process is left. Sends the `repeated` signals at each poll, to reach
+    /// processes that were forked in the meantime.
     async fn emptied(&mut self, child: &mut Child, repeated: &[Signal]) {
-        // Ignore errors, which mean that the child was already reaped.
+        // Ignore errors: an error only means that the child was already reaped.
         let _ = child.wait().await;
         while !self.is_empty() {
             if !repeated.is_empty() {

@@ -1,5 +1,5 @@
-//! Holds a claim for `lock run`, `lock acquire`, `elect run` and `once`, and runs a command under
-//! it.
+//! Holds a claim for `lock run`, `lock acquire`, `elect run` and `once`, and runs a command while
+//! the claim is held.
 
 use std::future::pending;
 use std::sync::OnceLock;
@@ -20,7 +20,7 @@ use crate::signals::Signals;
 use crate::surroundings;
 use crate::waiting;
 
-/// After `--max-hold`, the command gets KILL at the latest this long before the lease expires.
+/// Once `--max-hold` has passed, the command gets KILL at least this long before the lease expires.
 const KILL_MARGIN: Duration = Duration::from_millis(100);
 
 /// A claim that was granted, with a session of its own.
@@ -33,7 +33,7 @@ pub struct Held {
     granted: Instant,
     max_hold: Option<Duration>,
     yield_after: Option<Duration>,
-    /// The exit code of a command that exited by itself, but left other processes running.
+    /// If the command exited by itself but left other processes running, its exit code.
     outlived_exit: OnceLock<u8>,
 }
 
@@ -45,7 +45,7 @@ pub enum End {
 }
 
 impl End {
-    /// Whether the session lives on, and must be closed after the work has stopped.
+    /// Whether the session is still alive, and so must be closed after the work has stopped.
     pub fn leaves_session(&self) -> bool {
         matches!(self, Self::Lost(Loss::Revoked | Loss::HeldTooLong) | Self::Outranked(_))
     }
@@ -74,8 +74,8 @@ impl Held {
         &self.guard
     }
 
-    /// Runs a command until it exits or must stop. `variable` is the environment variable that gets
-    /// the claim's name.
+    /// Runs a command until it exits or must stop. `variable` is the environment variable in which
+    /// the command receives the claim's name.
     pub async fn run(
         &self,
         context: &Context,
@@ -110,7 +110,8 @@ impl Held {
         let Some(after) = self.yield_after else { return pending().await };
         match self.guard.successor(after).await {
             Ok(successor) => return successor,
-            // The lock was lost. `ended` learns that from `guard.lost()`, so don't report it here.
+            // The lock was lost. `ended` learns of the loss from `guard.lost()`, so don't report
+            // the loss here.
             Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {}
             Err(error) => output.warn(&format!("--yield-after has no effect during this term: {error}")),
         }
@@ -147,8 +148,8 @@ impl Held {
             .next("the next owner has a higher token; let the protected resource check tokens")
     }
 
-    /// Returns the failure to report if the command exited in time, but `--max-hold` passed while
-    /// this program was stopping the processes that the command had left running.
+    /// Returns a failure for one special case: the command itself exited in time, but left
+    /// processes running, and `--max-hold` passed while this program was stopping them.
     fn overrun_after_exit(&self) -> Option<Failure> {
         let (code, limit) = (self.outlived_exit.get()?, humantime::format_duration(self.max_hold?));
         if self.guard.lost().now_or_never()? != Loss::HeldTooLong {
@@ -166,8 +167,8 @@ impl Held {
         Some(Failure::new(exit::LOST, self.noun.lost_reason(), message).next(step))
     }
 
-    /// Releases the claim. If the cluster can't be reached, it only prints a note, since the claim
-    /// then ends with its session.
+    /// Releases the claim. If the cluster can't be reached, this only prints a note, because the
+    /// claim will expire with its session.
     ///
     /// # Errors
     /// If the claim was already lost, or `--max-hold` has passed.
@@ -192,7 +193,7 @@ impl Held {
         }
     }
 
-    /// Lets the claim expire with its TTL, without renewing or releasing it.
+    /// Lets the claim expire after its TTL, without renewing or releasing the claim.
     pub fn leave(self) {
         // Skip the destructors, which would release the claim.
         std::mem::forget(self.guard);
@@ -202,8 +203,9 @@ impl Held {
 
 async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     let released = guard.release().await;
-    // Close the session even after a forced release, which leaves it open. If the release didn't
-    // reach the cluster, don't try: the close would fail too.
+    // Close the session even if the claim was released by force, because a forced release leaves
+    // the session open. Skip the close if the release didn't reach the cluster, because the close
+    // would fail too.
     let closed = match &released {
         Ok(()) | Err(Error::NotHeld { .. }) => session.close().await,
         Err(_) => Ok(()),
@@ -211,8 +213,8 @@ async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
     released.and(closed)
 }
 
-/// Returns the environment variables with which a child command reaches the same cluster as the
-/// same user.
+/// Returns the environment variables that let a child command connect to the same cluster, and
+/// authenticate as the same user.
 pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
     let mut environment = vec![("RINGFENCE_ENDPOINTS", context.endpoints.0.join(","))];
     environment.extend(context.tls.environment());
@@ -223,8 +225,8 @@ pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
     environment
 }
 
-/// Runs a command while, and only while, the claim is held. The exit code is the command's. A
-/// candidate that loses the leadership campaigns again, and restarts the command when it wins.
+/// Runs a command while, and only while, the claim is held. Returns the command's exit code. A
+/// candidate that loses the leadership campaigns again, and restarts the command after winning.
 pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArgs, variable: &'static str) -> Done {
     let mut signals = Signals::new()?;
     let mut lost = None;

@@ -1,4 +1,4 @@
-//! Listing keys: all of them, page by page, as of one revision.
+//! `ringfence kv list`: lists keys page by page, with all pages read at the same revision.
 
 use ringfence_client::{GetOptions, KeyValue, RangeResult};
 
@@ -10,9 +10,9 @@ use crate::kv::bytes_of;
 use crate::output::{Object, Table};
 use crate::shapes;
 
-/// Keys per request, which is also the most that a member returns.
+/// The number of keys per request. A member never returns more than this in one response.
 const PAGE: u32 = 10_000;
-/// Maximum length of a key. This many `0xff` bytes sort after every other key.
+/// Maximum length of a key. A key made of this many `0xff` bytes sorts after every other key.
 const KEY_BYTES_MAX: usize = 4096;
 
 /// Lists keys.
@@ -35,8 +35,8 @@ pub async fn run(context: &Context, args: ListArgs) -> Done {
             print(context, &range, args.keys_only, first)?;
         }
         wanted = wanted.saturating_sub(range.kvs.len() as u64);
-        // Read further pages at the same revision, so that concurrent changes neither repeat nor
-        // skip keys.
+        // Read further pages at the same revision, so that concurrent changes can't cause repeated
+        // or missing keys.
         revision = if revision == 0 { range.revision } else { revision };
         first = false;
         match range.kvs.last() {
@@ -87,7 +87,7 @@ fn print(context: &Context, range: &RangeResult, keys_only: bool, first: bool) -
     output.rows(&range.kvs, |kv: &KeyValue| shapes::key(kv), &Table { header, row }, "no such keys")
 }
 
-/// Formats a key as a table row, and marks claims.
+/// Formats a key as a table row. If the key is a claim, the row says so.
 fn row(kv: &KeyValue) -> Vec<String> {
     let mut cells = shapes::key_row(kv);
     if let Some(value) = cells.last_mut().filter(|_| kv.claim) {
@@ -148,7 +148,7 @@ impl Selection {
     }
 }
 
-/// The end of the range of all keys with a prefix.
+/// Returns the exclusive end of the range that covers all keys with this prefix.
 pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {

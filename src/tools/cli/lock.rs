@@ -1,4 +1,5 @@
-//! Locks: run a command under one, acquire, try, show, list, validate, release.
+//! `ringfence lock`, with the subcommands `run`, `acquire`, `try`, `show`, `list`, `validate` and
+//! `release`.
 
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use crate::shapes;
 use crate::signals::Signals;
 use crate::surroundings;
 
-/// Names per request, which is also the most that a member returns.
+/// The number of lock names per request. A member never returns more than this in one response.
 const PAGE: u32 = 1000;
 
 /// Runs a `lock` subcommand.
@@ -63,7 +64,7 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
     let mut signals = Signals::new()?;
     let held = hold::acquire(context, &mut signals, request).await?;
     if let Err(failure) = announce(context, request, &held, keep) {
-        // The token couldn't be printed, so nobody can use the lock. Release it.
+        // The token couldn't be printed, so nobody can use the lock. Release the lock.
         let _ = held.give_up(context.output).await;
         return Err(failure);
     }
@@ -79,8 +80,8 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
     };
     if let Some(end) = end {
         let failure = held.failure(&end);
-        // Don't release the lock: the protected work runs in another process, which needs the rest
-        // of the lease to stop.
+        // Don't release the lock: the protected work runs in another process, and that process
+        // needs the remaining lease time to stop its work.
         held.leave();
         return Err(failure);
     }
@@ -114,14 +115,14 @@ fn announce(context: &Context, request: &Request<'_>, held: &Held, keep: KeepArg
     Ok(())
 }
 
-/// Resolves at the end of standard input if `wanted`, and otherwise never.
+/// If `wanted` is true, resolves when standard input ends. Otherwise never resolves.
 async fn stdin_ended(wanted: bool) {
     if !wanted {
         return std::future::pending().await;
     }
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // Use a dedicated thread: a blocking read can't be cancelled, and the runtime would wait for
-    // its own threads at shutdown.
+    // Use a dedicated thread: a blocking read can't be cancelled, so on one of the runtime's
+    // threads it would block the runtime's shutdown.
     std::thread::spawn(move || {
         let _ = std::io::copy(&mut std::io::stdin().lock(), &mut std::io::sink());
         drop(sender);
@@ -248,7 +249,7 @@ async fn validate(context: &Context, name: &str, token: u64, read: ReadArgs) -> 
     Ok(if answer.owner { exit::DONE } else { exit::NO })
 }
 
-/// Releases claims of locks or elections.
+/// Releases claims on locks or elections.
 pub async fn release(context: &Context, args: ReleaseArgs) -> Done {
     let locks = context.client.locks();
     let (name, reason) = (args.claim.name, args.reason.unwrap_or_default());

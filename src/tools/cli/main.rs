@@ -1,22 +1,28 @@
 //! `ringfence`: coordination from the shell.
 //!
-//! `args` parses the command line into a tree of types, with one file per top-level command. `main`
-//! creates a client (`context`) and passes both to the command's module (`kv`, `kv_list`, `watch`,
-//! `lock`, `once`, `elect`, `session`, `cluster`, `access`, `backup`, `import`, `bench`). That
-//! module calls the client and prints through `output`, using the JSON objects in `shapes`. An
-//! error is a `failure`: one line, a next step (from `next_step` for the cluster's errors), and one
-//! of the codes in `exit`.
+//! A command passes through these modules:
 //!
-//! Commands that hold a claim use `hold`, which acquires it through `waiting`, under the name of an
-//! `owner`. Commands that run a program under the claim also use `run`. It starts the program
-//! through `become_command`, forwards `signals`, lends it the `terminal`, reaps its `orphans`, and
-//! stops its `group` and other `descendants` when the claim is lost. The program finds the claim in
-//! its environment (`surroundings`).
+//! - `args` parses the command line, with one file per top-level command.
+//! - `context` creates the client.
+//! - The command's own module, such as `kv`, `lock` or `import`, calls the client.
+//! - `output` prints the results, and `shapes` defines their JSON objects.
+//! - `failure` describes an error: a one-line message, a hint (see `next_step`), and one of the
+//!   exit codes in `exit`.
 //!
-//! `tokens` stores the token from `login` for later commands.
+//! Commands that hold a claim, such as `lock run`, also use these modules:
 //!
-//! `values` parses user input: durations, numbers and session ids. `txn_syntax` parses transactions
-//! from arguments, and `txn_json` from JSON.
+//! - `hold` holds the claim, and `waiting` waits for the grant.
+//! - `owner` describes this process to other users.
+//! - `run` supervises the child command, and `become_command` starts it.
+//! - `surroundings` passes the claim to the child command in environment variables.
+//! - `signals` catches the signals to forward, and `terminal` lends the terminal to the child
+//!   command.
+//! - `group` and `descendants` find and stop the child command's processes when the claim is lost.
+//! - `orphans` reaps orphaned processes.
+//!
+//! `tokens` stores the token from `ringfence login` for later commands. `values` parses durations,
+//! numbers and session ids. `txn_syntax` parses transactions from arguments, and `txn_json` parses
+//! them from JSON.
 
 mod access;
 mod args;
@@ -228,7 +234,7 @@ fn negative_value(arguments: &[String]) -> Option<String> {
     })
 }
 
-/// The first paragraph of clap's message on one line, without its title.
+/// Returns the first paragraph of clap's message as one line, without the `error:` label.
 fn one_line(message: &str) -> String {
     let paragraph = message.split("\n\n").next().unwrap_or_default();
     let words: Vec<&str> = paragraph.split_whitespace().collect();

@@ -1,4 +1,4 @@
-//! Hints that tell the user what to do after a client error or a refusal of the cluster.
+//! Hints that tell the user what to do after a client error or a refusal by the cluster.
 
 use ringfence_client::Error;
 

@@ -18,7 +18,8 @@ use crate::run::Ended;
 use crate::signals::{Signals, exit_code};
 use crate::surroundings;
 
-/// How long this program keeps trying to record the command's success after a termination signal.
+/// After a termination signal, how long this program keeps trying to record that the command has
+/// succeeded.
 const LAST_TRY: Duration = Duration::from_secs(2);
 
 /// Runs the command, unless it has succeeded before.
@@ -28,7 +29,7 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     let Some((held, run)) = begin(context, &mut signals, &request, &args).await? else { return Ok(exit::DONE) };
     let ended = held.run(context, &args.run, surroundings::LOCK, &mut signals).await;
     // Drain pending signals. A service manager signals both this program and the command, and the
-    // command may exit before this program has handled its own signal.
+    // command may exit before this program has handled the signal that it received.
     while signals.next().now_or_never().is_some() {}
     let code = match ended {
         Ok(Ended::Exited(exit::DONE)) if signals.interrupted() => Err(cut_short(&args)),
@@ -49,8 +50,8 @@ pub async fn run(context: &Context, args: OnceArgs) -> Done {
     code.and_then(|code| given.map(|()| code))
 }
 
-/// The failure for a command that exited with 0 after a termination signal. Many programs do that
-/// although their work isn't done.
+/// The failure for a command that exited with 0 after a termination signal. Many programs exit with
+/// 0 on a signal even though their work isn't done.
 fn cut_short(args: &OnceArgs) -> Failure {
     let name = escape(args.name.as_bytes());
     let message = format!("the command of `{name}` was asked to end, so its exit code 0 doesn't count as a success");
@@ -65,8 +66,8 @@ async fn begin(
     args: &OnceArgs,
 ) -> Result<Option<(Held, OnceRun)>, Failure> {
     let once = context.client.once(&args.name).keep(args.keep);
-    // Check first whether the run has finished, which needs no lock. In an outage, go on to wait
-    // for the lock.
+    // Check first whether the run has finished, because that check needs no lock. If the check
+    // fails due to an outage, continue and wait for the lock.
     let impatient = context.impatient().once(&args.name);
     let finished = tokio::select! {
         biased;

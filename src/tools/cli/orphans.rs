@@ -1,7 +1,7 @@
 //! Reaps orphaned processes, which would otherwise stay zombies for as long as this program runs.
 //!
-//! This program is the subreaper for a `run`'s command, so it inherits the command's orphans. As
-//! PID 1 of a container, it inherits all orphans.
+//! This program is the subreaper for the child command that it runs, so it inherits that command's
+//! orphans. If this program is PID 1 of a container, it inherits all orphans in the container.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -9,21 +9,23 @@ use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// The children whose exit status `run` waits for.
+/// The child processes whose exit status the `run` module waits for.
 fn commands() -> MutexGuard<'static, Vec<Pid>> {
     static COMMANDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
     COMMANDS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Makes this program the subreaper of its descendants. Otherwise orphans go to PID 1, which in
-/// many containers doesn't reap them, so the command's group would never look empty.
+/// many containers doesn't reap them, so zombies would stay in the command's process group forever.
 pub fn adopt() {
-    // If this fails or isn't supported, the wait for the group is still bounded.
+    // If this fails or isn't supported, the wait for the process group to empty still ends after a
+    // timeout.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_child_subreaper(true);
 }
 
-/// Stops the reaper from taking this child's exit status. Call it before any other task can run.
+/// Keeps the orphan reaper from consuming this child's exit status. Call this right after spawning
+/// the child, before any other task can run.
 pub fn leave_to_its_parent(command: Pid) {
     commands().push(command);
 }
@@ -38,8 +40,8 @@ pub fn forget(command: Pid) {
 pub fn collect() {
     let peek = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
-        // Leave an exited command for `run` to reap. Until then it hides other zombies from
-        // `waitid`, but `run` reaps it at once.
+        // Leave an exited command for `run` to reap. Until then, `waitid` keeps returning that
+        // command instead of other zombies, but `run` reaps the command without delay.
         if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
             return;
         }

@@ -51,8 +51,9 @@ impl Output {
         if self.json { self.object(object()) } else { self.line(&line()) }
     }
 
-    /// Prints rows as objects with `--json`, and otherwise as an aligned table. An empty table
-    /// prints `empty` on standard error instead, so that standard output stays empty.
+    /// Prints rows as objects with `--json`, and otherwise as an aligned table. If the table has no
+    /// rows, prints the message `empty` on standard error instead, so that standard output stays
+    /// empty.
     pub fn rows<T>(
         self,
         rows: &[T],
@@ -70,7 +71,8 @@ impl Output {
         self.bytes(aligned(table.header, rows.iter().map(table.row)).as_bytes())
     }
 
-    /// Prints a failure on standard error: an object for programs, else a line and the next step.
+    /// Prints a failure on standard error: as an object with `--json`, and otherwise as a message
+    /// followed by the suggested next step.
     pub fn failure(self, failure: &Failure) {
         let text = if self.json {
             Object::new()
@@ -93,8 +95,8 @@ impl Output {
         }
     }
 
-    /// Prints a warning on standard error, even if it isn't a terminal. Prints nothing with
-    /// `--json`.
+    /// Prints a warning on standard error, even if standard error isn't a terminal. Prints nothing
+    /// with `--json`.
     pub fn warn(self, message: &str) {
         if !self.json {
             note(&format!("ringfence: {message}"));
@@ -102,7 +104,7 @@ impl Output {
     }
 
     /// Like [`Output::progress`], but overwrites the same line each time. An empty message clears
-    /// it.
+    /// the line.
     pub fn progress_line(self, message: &str) {
         if !self.json && std::io::stderr().is_terminal() {
             // Return to the start of the line, and clear it.
@@ -111,12 +113,12 @@ impl Output {
     }
 }
 
-/// Waits until standard output has no reader, so that `ringfence watch | head -1` ends when `head`
-/// does, not at the next event. Never resolves if standard output is a file.
+/// Waits until standard output has no reader, so that `ringfence watch | head -1` exits as soon as
+/// `head` exits, rather than at the next event. Never resolves if standard output is a file.
 pub async fn reader_gone() {
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
-    // Use a dedicated thread: a blocking poll can't be cancelled, and the runtime would wait for
-    // its own threads at shutdown.
+    // Use a dedicated thread: a blocking poll can't be cancelled, so on one of the runtime's
+    // threads it would block the runtime's shutdown.
     std::thread::spawn(move || {
         let stdout = std::io::stdout();
         // `poll` reports errors and hang-ups even without flags.
@@ -139,8 +141,8 @@ fn note(message: &str) {
     stderr::write(format!("{message}\n"));
 }
 
-/// Formats rows as aligned columns, two spaces apart, under a header unless that is empty. Cells
-/// must not contain tabs or newlines; [`escape`] removes them.
+/// Formats rows as aligned columns, two spaces apart. The header comes first, unless `header` is
+/// empty. Cells must not contain tabs or newlines, so pass untrusted text through [`escape`].
 pub fn aligned(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     let header = (!header.is_empty()).then(|| header.join("\t"));
     let text =
@@ -174,7 +176,8 @@ impl Object {
         self
     }
 
-    /// Sets the field `name` to a string if the bytes are UTF-8. Otherwise sets `name_base64`.
+    /// Sets the field `name` to a string if the bytes are UTF-8. Otherwise stores them as base64,
+    /// in a field with the suffix `_base64`.
     pub fn bytes(self, name: &str, bytes: &[u8]) -> Self {
         match std::str::from_utf8(bytes) {
             Ok(text) => self.field(name, text),
@@ -200,13 +203,13 @@ impl From<Object> for Value {
     }
 }
 
-/// A session's id as in claim keys: sixteen lower-case hex digits.
+/// Formats a session id as it appears in claim keys: sixteen lower-case hex digits.
 pub fn session_hex(id: u64) -> String {
     format!("{id:016x}")
 }
 
-/// Formats a session id for JSON, or null for 0. It is a string, because many JSON parsers round
-/// numbers above 2^53.
+/// Formats a session id for JSON. The id 0 becomes null. Any other id becomes a string, because
+/// many JSON parsers round numbers above 2^53.
 pub fn session_or_null(id: u64) -> Value {
     if id == 0 { Value::Null } else { Value::String(session_hex(id)) }
 }

@@ -1,5 +1,6 @@
-//! Describes an owner for `session list` and `lock show`. Any client can read the description, so
-//! it names only the host, process and program. The rest of the command line may hold passwords.
+//! Builds the description of a session's owner, which `session list` and `lock show` display. Any
+//! client can read the description, so it names only the host, process and program. The rest of the
+//! command line is left out, because it may contain passwords.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -18,14 +19,15 @@ pub fn owner(purpose: &str) -> String {
 }
 
 /// Returns the name of the program that a command starts. If the first word isn't an existing file,
-/// it is withheld: it may be a quoted command line or a variable assignment, with secrets.
+/// that word isn't shown, because it may be a quoted command line or a variable assignment that
+/// contains secrets.
 pub fn program(command: &[OsString]) -> String {
     let file = command.first().and_then(|word| file(word));
     let name = file.as_deref().and_then(Path::file_name);
     name.map_or_else(|| "a command".to_owned(), |name| name.to_string_lossy().into_owned())
 }
 
-/// Resolves a command's first word to a file, searching `PATH` if it has no slash.
+/// Resolves a command's first word to a file, searching `PATH` if the word has no slash.
 pub fn file(word: &OsStr) -> Option<PathBuf> {
     let folders = if word.as_encoded_bytes().contains(&b'/') { None } else { std::env::var_os("PATH") };
     let folders = folders.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Exit codes and next steps for the errors of the patterns.
+//! Maps the errors of `ringfence-patterns` to exit codes and suggested next steps.
 
 use ringfence_patterns::Error;
 

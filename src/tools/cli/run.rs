@@ -1,4 +1,4 @@
-//! Starts and supervises the command of `lock run`, `elect run` and `shards run`.
+//! Starts and supervises the child command of `lock run`, `elect run` and `shards run`.
 
 use std::ffi::OsStr;
 use std::future::pending;
@@ -24,23 +24,24 @@ use crate::orphans;
 use crate::signals::{Signals, exit_code};
 use crate::terminal::{Stop, Terminal};
 
-/// Interval for polling whether a shell has given this program the terminal. The system sends no
-/// notification.
+/// Interval for polling whether a shell has given this program the terminal. Polling is needed
+/// because the system sends no notification.
 const TERMINAL_POLL: Duration = Duration::from_millis(200);
-/// Delay before resuming the command after this program was suspended, so that a lost lock or a
-/// signal that arrived meanwhile is handled first.
+/// Delay before resuming the command after this program was suspended, so that this program first
+/// handles a lock loss or a signal that happened during the suspension.
 const RESUME_DELAY: Duration = Duration::from_millis(10);
 
 /// How a command ended.
 pub enum Ended<L> {
     /// The command exited by itself, with this code.
     Exited(u8),
-    /// This program stopped the command because its claim was lost.
+    /// This program stopped the command because the claim was lost.
     Lost(L),
 }
 
-/// Runs a command in its own process group until it exits or `lost` resolves. Then stops its other
-/// processes with TERM, and with KILL after the grace period. Forwards signals to the group.
+/// Runs a command in its own process group until the command exits or `lost` resolves. Then stops
+/// the command's remaining processes with TERM, and with KILL after the grace period. Forwards
+/// signals to the group.
 pub async fn run<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -85,7 +86,8 @@ pub async fn run_with_deadline<L>(
             }
             _ = children.recv() => match terminal.as_mut().map_or(Stop::None, |terminal| terminal.follow_stop(group.id)) {
                 // After a termination signal, the command tried to read the terminal instead of
-                // exiting. It may never get the terminal, so stop waiting for it.
+                // exiting. The command may never get the terminal, so stop waiting for the command
+                // to exit.
                 Stop::WaitsForTerminal if group.was_asked_to_end() => break None,
                 Stop::Resumed => resumed = true,
                 _ => {}
@@ -111,7 +113,8 @@ pub async fn run_with_deadline<L>(
     Ok((ended, left_processes))
 }
 
-/// Like [`run`], but without the terminal and standard input, so that many can run at once.
+/// Like [`run`], but without the terminal and standard input, so that many commands can run at
+/// once.
 pub async fn run_in_background<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
@@ -163,7 +166,8 @@ fn spawn(args: &RunArgs, environment: &[(&str, String)], input: Stdio) -> Result
     }
 }
 
-/// Returns the path of this program. On Linux, it works even after the file was replaced on disk.
+/// Returns the path of this program. On Linux, the path works even after the program's file has
+/// been replaced on disk.
 fn this_program() -> std::io::Result<std::path::PathBuf> {
     let link = std::path::Path::new("/proc/self/exe");
     if link.exists() {

@@ -37,8 +37,8 @@ async fn run_registered(context: &Context, args: ServiceRunArgs) -> Done {
     let (mut signals, mut forwarded) = (Signals::new()?, Signals::new()?.delay_end(args.drain));
     let service = Service::new(&context.client, &args.name, &args.address).ttl(args.ttl.ttl);
     let registration = args.zone.iter().fold(service, Service::zone).register();
-    // Don't start the command if the cluster refuses the registration. Do start it during an
-    // outage, because callers may still have this address cached.
+    // Don't start the command if the cluster refuses the registration. But do start the command
+    // during a cluster outage, because callers may still have this address cached.
     tokio::select! {
         biased;
         signal = signals.next_end() => return Ok(exit_code(signal as i32)),

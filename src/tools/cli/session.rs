@@ -1,4 +1,4 @@
-//! Sessions: list, show, close.
+//! `ringfence session`: lists, shows and closes sessions.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::context::{Context, Done};
 use crate::exit;
 use crate::output::{Object, Table, duration, escape, session_hex, wall_time};
 
-/// Sessions per request, which is also the most that a member returns.
+/// The number of sessions per request. A member never returns more than this in one response.
 const PAGE: u32 = 1000;
 
 /// Runs a `session` subcommand.

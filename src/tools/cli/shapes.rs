@@ -1,5 +1,5 @@
-//! The JSON objects that several commands print. docs/cli.md lists their fields, which are never
-//! renamed.
+//! The JSON objects that several commands print. `docs/cli.md` lists their fields. Never rename a
+//! field, because scripts depend on the names.
 
 use ringfence_client::{Claim, DeleteResult, KeyValue, LockMode, OpResult, PutResult, RangeResult, TxnResult};
 use serde_json::Value;
@@ -11,7 +11,7 @@ pub fn key(kv: &KeyValue) -> Object {
     key_fields(Object::new(), kv)
 }
 
-/// Adds the fields of one version of one key.
+/// Adds the fields that describe one version of a key to `object`.
 pub fn key_fields(object: Object, kv: &KeyValue) -> Object {
     object
         .bytes("key", &kv.key)
@@ -95,8 +95,8 @@ pub const KEY_HEADER: &[&str] = &["KEY", "REVISION", "VERSION", "SESSION", "VALU
 
 /// A key as a row of a table.
 pub fn key_row(kv: &KeyValue) -> Vec<String> {
-    // With `--children`, an entry may be only the prefix of deeper keys. It has no revision or
-    // version, so print `-`.
+    // With `--children`, an entry may not be a key itself, but only a prefix of deeper keys. Such
+    // an entry has no revision or version, so print `-`.
     let number = |number: u64| {
         if kv.version == 0 { "-".to_owned() } else { number.to_string() }
     };

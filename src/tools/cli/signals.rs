@@ -1,4 +1,4 @@
-//! Signals that end a wait or are passed on to a command.
+//! Catches the Unix signals that interrupt a wait, or that are forwarded to the child command.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -33,7 +33,7 @@ pub fn asks_to_end(signal: Signal) -> bool {
     !matches!(signal, Signal::SIGUSR1 | Signal::SIGUSR2)
 }
 
-/// Catches signals from the moment it is created.
+/// Catches signals from the time this value is created.
 pub struct Signals {
     streams: Vec<(Signal, unix::Signal)>,
     asked_to_end: bool,
@@ -44,9 +44,9 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// Starts catching signals. SIGHUP stays ignored if the parent ignored it, as `nohup` does. The
-    /// others are always caught: shells without job control start background jobs with SIGINT
-    /// ignored, and a lock's holder must be easy to stop.
+    /// Starts catching signals. SIGHUP stays ignored if the parent ignored it, as `nohup` does. All
+    /// other signals are caught even if the parent ignored them. Shells without job control start
+    /// background jobs with SIGINT ignored, but SIGINT must still be able to stop a lock's holder.
     pub fn new() -> Result<Self, Failure> {
         let ignored = ignored();
         let mut streams = Vec::with_capacity(CAUGHT.len());
@@ -94,7 +94,7 @@ impl Signals {
         })
         .await;
         // SIGHUP doesn't count as a request to terminate, because many programs reload their
-        // settings on it.
+        // settings on SIGHUP.
         self.asked_to_end |= asks_to_end(signal) && signal != Signal::SIGHUP;
         self.hung_up |= signal == Signal::SIGHUP;
         signal
@@ -123,7 +123,8 @@ impl Signals {
 }
 
 /// Resolves with an exit code if this program is PID 1 of a container and gets a termination
-/// signal. PID 1 needs this, because the kernel doesn't deliver signals to it that have no handler.
+/// signal. PID 1 needs this, because the kernel delivers a signal to PID 1 only if there is a
+/// handler for that signal.
 pub async fn end_first_process() -> u8 {
     if std::process::id() == 1
         && let Ok(mut signals) = Signals::new()

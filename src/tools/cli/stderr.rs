@@ -1,7 +1,7 @@
-//! Writes to standard error on a thread of its own.
+//! Writes to standard error from a dedicated thread.
 //!
-//! One thread renews sessions and stops commands. If it blocked on a full pipe, a lock would expire
-//! while its command kept running.
+//! The program's main thread renews sessions and stops commands. If the main thread blocked while
+//! writing to a full pipe, a lock would expire while its command kept running.
 
 use std::io::{self, Write};
 use std::sync::LazyLock;
@@ -10,9 +10,11 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
-/// The most messages that wait for a stalled reader. Further ones are dropped.
+/// Maximum number of messages that are queued while nothing reads standard error. Further messages
+/// are dropped.
 const QUEUED_MAX: usize = 16_384;
-/// How long a caller waits for its message, so that it normally precedes the caller's next output.
+/// How long a caller waits for its message to be written, so that the message normally appears
+/// before the caller's next output.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// The number of messages that are queued or being written.
@@ -34,7 +36,8 @@ static QUEUE: LazyLock<Option<SyncSender<Job>>> = LazyLock::new(|| {
     thread::Builder::new().name("stderr".to_owned()).spawn(write_all).ok().map(|_| queue)
 });
 
-/// Queues a message. It waits briefly for the write, unless earlier messages are still waiting.
+/// Queues a message. Waits briefly until the message is written, unless earlier messages are still
+/// queued.
 pub fn write(message: impl Into<Vec<u8>>) {
     let Some(queue) = &*QUEUE else {
         let _ = io::stderr().write_all(&message.into());
@@ -56,7 +59,7 @@ pub fn flush() {
     }
 }
 
-/// Passes each write to [`write()`], for the log.
+/// The writer for log output. It passes each write to [`write()`].
 pub struct Writer;
 
 impl Write for Writer {

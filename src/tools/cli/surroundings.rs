@@ -1,9 +1,9 @@
-//! The environment variables through which `run` describes its claim to its command, and from which
-//! a nested `ringfence` reads it.
+//! The environment variables in which `lock run` and similar commands describe their claim to the
+//! child command. A `ringfence` that the child command starts reads the claim from these variables.
 //!
-//! The token and the session apply only to the name that they were set with. In nested `run`s they
-//! describe the innermost claim. [`CLAIMS`] keeps the outer ones, so that a command finds any claim
-//! that it names.
+//! The token and session variables are valid only for the lock or election that is named alongside
+//! them. If `run` commands are nested, those variables describe the innermost claim. [`CLAIMS`]
+//! also lists the outer claims, so that a command can find any enclosing claim by name.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output::session_hex;
 use crate::values::{any_number, bare, session_id};
 
-/// The variables for the name of a lock and of an election.
+/// The variables that hold the name of a lock, and the name of an election.
 pub const LOCK: &str = "RINGFENCE_LOCK";
 pub const ELECTION: &str = "RINGFENCE_ELECTION";
 const TOKEN: &str = "RINGFENCE_TOKEN";
@@ -29,8 +29,8 @@ struct Surrounding {
     token: u64,
 }
 
-/// Returns the environment variables for the child command of a `run`. `variable` is the variable
-/// that gets the claim's name.
+/// Returns the environment variables for the child command of a `run` subcommand. The claim's name
+/// is stored in the variable called `variable`.
 pub fn variables(variable: &'static str, name: &str, session: u64, token: u64) -> Vec<(&'static str, String)> {
     set_variables(variable, session, &[(name.to_owned(), token)])
 }
@@ -62,8 +62,8 @@ fn outer(environment: Environment<'_>) -> Vec<Surrounding> {
     environment(CLAIMS).and_then(|claims| serde_json::from_str(&claims).ok()).unwrap_or_default()
 }
 
-/// Fills in a missing session or token of the claim to `name` from the environment, if the
-/// environment describes the same claim.
+/// If the session or the token for the claim on `name` wasn't given, takes it from the environment,
+/// provided that the environment describes the same claim.
 pub fn complete(name: &str, session: Option<u64>, token: Option<u64>) -> Result<SessionAndToken, Failure> {
     complete_from(&|name| std::env::var(name).ok(), name, session, token)
 }
@@ -87,7 +87,7 @@ fn complete_from(
     Ok((session.or(known_session), token.or(known_token)))
 }
 
-/// Returns the session and token of each enclosing claim to `name`, the innermost last.
+/// Returns the session and token of each enclosing claim on `name`, the innermost last.
 fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToken>, Failure> {
     let variable = |name: &str| environment(name).filter(|text| !bare(text).is_empty());
     let read = |name: &str, parse: fn(&str) -> Result<u64, String>| {
@@ -98,8 +98,8 @@ fn around(environment: Environment<'_>, name: &str) -> Result<Vec<SessionAndToke
     let session_and_token = |claim: &Surrounding| (session_id(&claim.session).ok(), Some(claim.token));
     let mut around: Vec<_> = claims.iter().filter(|claim| claim.name == name).map(session_and_token).collect();
     let names: Vec<_> = [LOCK, ELECTION].into_iter().filter_map(variable).collect();
-    // The user may set the session and token variables by hand. They apply if no variable names a
-    // lock or an election, or if one names this claim.
+    // The user may set the session and token variables by hand. Those variables apply if the lock
+    // and election variables are both unset, or if one of the two equals `name`.
     if names.is_empty() || names.iter().any(|known| known == name) {
         let innermost = (read(SESSION, session_id)?, read(TOKEN, any_number)?);
         if claims.last().is_none_or(|last| session_and_token(last) != innermost) {

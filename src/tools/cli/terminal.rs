@@ -1,9 +1,9 @@
-//! Lends the terminal to the child command of a `run`.
+//! Lends the terminal to the child command, so that `ringfence lock run NAME -- bash` works.
 //!
 //! The command has its own process group, so that all its processes can be stopped together. But
-//! only the foreground group can read from a terminal, and only it gets Ctrl-C and Ctrl-Z. So this
-//! program makes the command's group the foreground group whenever it is in the foreground itself,
-//! and takes the terminal back afterwards. That makes `ringfence lock run NAME -- bash` work.
+//! only the terminal's foreground process group can read from the terminal, and only that group
+//! gets Ctrl-C and Ctrl-Z. So whenever this program is in the foreground, it makes the command's
+//! group the foreground group, and it takes the terminal back afterwards.
 
 use std::fs::File;
 
@@ -21,15 +21,15 @@ pub struct Terminal {
     lent: bool,
 }
 
-/// The outcome of checking whether the command was stopped.
+/// The outcome of checking whether the command was suspended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stop {
-    /// The command isn't stopped, or was stopped on purpose.
+    /// The command isn't suspended, or someone suspended it on purpose.
     None,
-    /// The command waits for the terminal, which another process group has.
+    /// The command is waiting to use the terminal, but another process group is in the foreground.
     WaitsForTerminal,
-    /// This program was stopped with the command and has been resumed. The command is still
-    /// stopped.
+    /// This program was suspended together with the command, and has been resumed. The command is
+    /// still suspended.
     Resumed,
 }
 
@@ -47,9 +47,9 @@ impl Terminal {
         self.wanted && !self.lent
     }
 
-    /// Lends the terminal to the command's group, if the command wants it and this program has it
-    /// (from the start, or since a shell's `fg`). Also resumes the group, in case it stopped to
-    /// wait for it.
+    /// Lends the terminal to the command's group, if the command wants the terminal and this
+    /// program is in the foreground (from the start, or after a shell's `fg`). Also resumes the
+    /// group, in case the group was suspended while waiting for the terminal.
     pub fn offer(&mut self, command: Pid) {
         if self.wanted && tcgetpgrp(&self.terminal) == Ok(self.own) {
             // If this fails, the command still runs, but can't read from the terminal.
@@ -63,7 +63,8 @@ impl Terminal {
         if !std::mem::take(&mut self.lent) {
             return;
         }
-        // SIGTTOU stops a background process that takes the terminal, unless the signal is blocked.
+        // Block SIGTTOU first. Otherwise that signal suspends a background process that takes the
+        // terminal.
         let mut mask = SigSet::empty();
         mask.add(Signal::SIGTTOU);
         if mask.thread_block().is_ok() {
@@ -72,10 +73,10 @@ impl Terminal {
         }
     }
 
-    /// If the command was stopped while it had the terminal (Ctrl-Z), stops this program too, so
-    /// that the shell regains control. Returns when the shell resumes it. The session isn't renewed
-    /// meanwhile, so the lock is lost after the TTL. The caller must check for a lost lock before
-    /// it resumes the command.
+    /// If the command was suspended while it had the terminal (Ctrl-Z), suspends this program too,
+    /// so that the shell regains control. Returns when the shell resumes this program. The session
+    /// isn't renewed meanwhile, so the lock is lost after the TTL. The caller must check for a lost
+    /// lock before resuming the command.
     pub fn follow_stop(&mut self, command: Pid) -> Stop {
         let stopped = waitid(Id::Pid(command), WaitPidFlag::WSTOPPED | WaitPidFlag::WNOHANG);
         let Ok(WaitStatus::Stopped(_, signal)) = stopped else {
@@ -83,7 +84,8 @@ impl Terminal {
         };
         if self.lent {
             self.take_back();
-            // Stop this program's own process group. The call returns once the shell resumes it.
+            // Suspend this program's own process group. The call returns once the shell resumes the
+            // group.
             let _ = killpg(self.own, Signal::SIGTSTP);
             return Stop::Resumed;
         }

@@ -16,13 +16,13 @@ use serde_json::Value;
 use crate::failure::Failure;
 use crate::output::{duration, escape, wall_time};
 
-/// Commands warn this long before a token expires, or in the last quarter of its lifetime if that
-/// is shorter.
+/// Commands warn this long before a token expires. For a short-lived token, they warn only in the
+/// last quarter of the token's lifetime.
 const WARNING_TIME: Duration = Duration::from_secs(7 * 24 * 3600);
 const LOG_IN: &str = "`ringfence login NAME` saves a token there; a program names its token file with --credentials FILE or \
                       RINGFENCE_CREDENTIALS";
 
-/// A token's unverified contents. Only the cluster can tell whether it is valid.
+/// A token's unverified contents. Only the cluster can tell whether the token is valid.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Token {
     /// The user that the token identifies.
@@ -89,7 +89,8 @@ impl Login {
                 return failure;
             }
             let members: Vec<String> = endpoints.iter().map(|endpoint| name(endpoint)).collect();
-            // Drop the subject of the cluster's message, and say instead that nobody is logged in.
+            // The cluster's message has the form "X may not …". Replace its beginning with a
+            // statement that nobody is logged in.
             let refused = failure.message.split_once(" may not ").map_or(&*failure.message, |(_, what)| what);
             let message = format!(
                 "nobody is logged in for {}, and without a login you may not {refused}; {}",
@@ -117,7 +118,7 @@ impl Login {
     }
 }
 
-/// Describes where the search for a token failed.
+/// Says where this program looked for a token without finding one.
 fn looked_in() -> String {
     let Some(directory) = directory() else {
         return "there is no HOME to look for a token in".to_owned();

@@ -1,4 +1,4 @@
-//! Transactions as programs write them: one JSON object.
+//! Parses a transaction from one JSON object, the form that programs write.
 //!
 //! ```json
 //! {"if":   [{"key": "k", "version": 0}, {"key": "k", "value": "v", "is": "!="},
@@ -11,8 +11,9 @@
 //!  "else": [{"get": {"key": "k"}}, {"list": {"prefix": "jobs/", "keys_only": true, "limit": 5}}]}
 //! ```
 //!
-//! Wherever a key, prefix, value or lock is given, `key_base64` and so on takes any bytes. Numbers
-//! may be given as text: JavaScript cuts those of 64 bits, and shells have nothing but text.
+//! The fields `key`, `prefix`, `value` and `lock` each have a base64 variant for arbitrary bytes,
+//! such as `key_base64`. Numbers may be given as strings, because JavaScript rounds 64-bit numbers,
+//! and shells have only strings.
 
 use std::fmt;
 
@@ -34,10 +35,10 @@ pub enum JsonError {
     Form {
         /// The parser's error, with its position.
         error: serde_json::Error,
-        /// A hint about the faulty line. It may be empty.
+        /// A hint about the faulty line. The hint may be empty.
         hint: String,
     },
-    /// The input is empty, as after a failed export.
+    /// The input is empty, for example because the program that should have produced it failed.
     #[error("the transaction is empty; {{}} is one that does nothing")]
     Empty,
     /// A field is missing, is given in two forms, or conflicts with another. The message names the
@@ -112,7 +113,7 @@ struct CompareJson {
     holds: Option<Number>,
 }
 
-/// A number, or its digits as text.
+/// A JSON number, or a string of digits.
 #[derive(Clone, Copy, Default)]
 struct Number(u64);
 
@@ -131,7 +132,8 @@ impl<'de> Deserialize<'de> for Number {
             }
 
             fn visit_f64<E: Error>(self, number: f64) -> Result<u64, E> {
-                // Accept 12.0 as 12. Above 2^53, a float may already have been rounded.
+                // Accept 12.0 as 12. Refuse floats from 2^53 on, because they may already have been
+                // rounded.
                 let exact = number.fract() == 0.0 && (0.0..9_007_199_254_740_992.0).contains(&number);
                 if exact { Ok(number as u64) } else { Err(E::custom(format!("`{number}` is not a whole number"))) }
             }

@@ -1,4 +1,4 @@
-//! Transactions as the shell writes them: one comparison or operation in each argument.
+//! Parses a transaction from command-line arguments. Each argument is one comparison or operation.
 //!
 //! ```text
 //! comparison = [ "every" ] function "(" key ")" [ relation operand ]
@@ -10,7 +10,7 @@
 //! word       = bare text | "text with \n \t \r \0 \" \' \\ \xNN \u{N}" | 'text as it is'
 //! ```
 //!
-//! Both this form and JSON ([`crate::txn_json`]) end in the client's [`Txn`].
+//! This parser and the JSON parser ([`crate::txn_json`]) both produce the client's [`Txn`].
 
 use ringfence_client::{Compare, CompareNumber, DeleteOptions, GetOptions, Op, PutOptions, Txn};
 
@@ -168,8 +168,8 @@ pub fn comparison(text: &str) -> Result<Compare, SyntaxError> {
     single(text, text, false)
 }
 
-/// Parses a comparison without its `every`. `rest` is the unparsed tail of `text`. With `prefix`,
-/// the key is a prefix, and may be empty.
+/// Parses a comparison after its optional `every` keyword has been consumed. `rest` is the unparsed
+/// tail of `text`. If `prefix` is true, the key is a prefix, and may be empty.
 fn single(text: &str, rest: &str, prefix: bool) -> Result<Compare, SyntaxError> {
     let (function, rest) = rest.split_once('(').map_or((rest, None), |(name, rest)| (name.trim(), Some(rest)));
     let what = match function {
@@ -305,7 +305,7 @@ fn parse_session(bytes: &[u8]) -> Result<u64, SyntaxError> {
     values::session_id_or_none(&id).map_err(|why| SyntaxError::Session { id, why })
 }
 
-/// Parses a session id where "no session" isn't allowed.
+/// Parses the id of a real session. The value for "no session" is refused.
 fn session_id(bytes: &[u8]) -> Result<u64, SyntaxError> {
     let id = lossy(bytes);
     values::session_id(&id).map_err(|why| SyntaxError::Session { id, why })
@@ -333,7 +333,8 @@ pub fn words(text: &str) -> Result<Vec<Vec<u8>>, SyntaxError> {
     }
 }
 
-/// The unread rest of a text, and the whole text for computing columns.
+/// A cursor over a text. `rest` is the unread part, and `whole` is kept for computing column
+/// numbers.
 struct Reader<'a> {
     whole: &'a str,
     rest: &'a str,

@@ -18,15 +18,18 @@ use crate::{
     names::{check_id, check_name},
 };
 
-/// Maximum number of steps. It is limited because every record of a run lists all steps.
+/// Maximum number of steps in a saga. There is a limit because each stored record of a run lists
+/// all steps.
 const STEPS_MAX: usize = 64;
 
-/// One running attempt. A step returns data, and an undo returns `None`.
+/// The future of one attempt. An attempt at a step returns data, and an attempt at an undo returns
+/// `None`.
 pub(super) type Attempt = BoxFuture<'static, Result<Option<Data>, StepError>>;
 
 /// The application's steps together with their context, with the types erased.
 pub(super) trait Steps: Send + Sync {
-    /// Returns `None` if there is nothing to call. Fails if the data doesn't fit the step's type.
+    /// Calls the step at `index`, or its undo. Returns `None` if there is no function to call, and
+    /// an error if `data` doesn't fit the step's type.
     fn call(&self, index: usize, step: Step, data: &RawValue) -> Option<serde_json::Result<Attempt>>;
 }
 
@@ -43,7 +46,7 @@ pub enum OnTimeout {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StepKind {
     Call,
-    /// A call that no step may follow.
+    /// A call that must be the saga's last step.
     Last,
     Pause(Duration),
     Signal(Option<(Duration, OnTimeout)>),
@@ -57,7 +60,7 @@ pub(super) struct StepSettings {
     pub(super) deadline: Option<Duration>,
 }
 
-/// The limits for ended runs.
+/// Retention limits for runs that have ended.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Keep {
     pub(super) runs: u64,
@@ -70,7 +73,8 @@ pub(super) struct Keep {
 pub(super) struct Settings {
     pub(super) keys: Keys,
     pub(super) version: u32,
-    /// Format 2: runs keep their input and all results, and can wait.
+    /// Whether the saga uses record format 2, in which a run keeps its input and every step's
+    /// result, and can wait.
     pub(super) has_results: bool,
     pub(super) steps: Vec<StepSettings>,
     pub(super) check_data: fn(&RawValue) -> serde_json::Result<()>,

@@ -14,10 +14,10 @@ use crate::{
 };
 
 impl Runs {
-    /// Sends a signal to the step with this name. The data becomes the step's result. A run that
-    /// hasn't reached the step keeps the signal until it does.
+    /// Sends a signal to the step with this name. The data becomes the step's result. If the run
+    /// hasn't reached that step yet, the signal is stored until the run gets there.
     ///
-    /// Returns false if the run has this signal already. The first one counts.
+    /// Returns false if the run has already received this signal. Only the first signal counts.
     ///
     /// # Errors
     /// [`Error::NotFound`] if the run or the signal is unknown; [`Error::Conflict`] if the run has

@@ -1,4 +1,4 @@
-//! The argument and the error of a step.
+//! The argument that a step's function receives, and the error that the function returns.
 
 use std::{
     fmt::{self, Display},
@@ -43,14 +43,15 @@ impl Step {
         Self { id: id.to_owned(), name, key, token, attempt, traceparent, pending, was_refused }
     }
 
-    /// The idempotency key, the same for all attempts of all workers: `shop/order/4711/charge`.
-    /// An undo has its own, which ends with `~undo`. Keys are percent-encoded ASCII.
+    /// The idempotency key, such as `shop/order/4711/charge`. It is the same for every attempt, on
+    /// any worker. An undo has a separate key, which ends with `~undo`. Keys are percent-encoded
+    /// ASCII.
     pub fn key(&self) -> &str {
         &self.key
     }
 
-    /// The idempotency key of the step itself, also during its undo. An undo uses it to find the
-    /// step's effect, or to block a late one.
+    /// The step's idempotency key, even while the step is being undone. An undo uses this key to
+    /// find the step's effect, or to stop a delayed request of the step from taking effect.
     pub fn effect_key(&self) -> &str {
         self.key.strip_suffix(UNDO).unwrap_or(&self.key)
     }
@@ -76,7 +77,7 @@ impl Step {
     }
 
     /// The attempt's number: the recorded failures plus one. The step may have taken effect even if
-    /// this is 1, because a worker that dies records nothing.
+    /// the number is 1, because a worker that dies records nothing.
     pub fn attempt(&self) -> u32 {
         self.attempt
     }
@@ -86,13 +87,15 @@ impl Step {
         &self.traceparent
     }
 
-    /// The note of the last [`StepError::pending`], if the service has accepted this step or undo.
+    /// The note that the last attempt passed to [`StepError::pending`], if the called service has
+    /// accepted this step or undo.
     pub fn pending(&self) -> Option<&str> {
         self.pending.as_deref()
     }
 
-    /// Whether this undoes a step that has refused, as opposed to one that was done, timed out or
-    /// was cancelled. Only sagas [with results](crate::Saga::with_results) record that.
+    /// Whether this attempt undoes a step that returned a refusal. False if the step succeeded,
+    /// timed out or was cancelled. Only sagas [with results](crate::Saga::with_results) record the
+    /// difference.
     pub fn was_refused(&self) -> bool {
         self.was_refused
     }
@@ -114,20 +117,22 @@ pub(super) enum Setback {
 }
 
 impl StepError {
-    /// The step will never succeed: the worker undoes it and all steps before it. An undo can't
-    /// refuse, so in an undo this causes a retry.
+    /// Reports that the step will never succeed. The worker then undoes this step and all earlier
+    /// steps. An undo isn't allowed to refuse: if an undo returns this error, the worker retries
+    /// the undo.
     pub fn refused(why: impl Display) -> Self {
         Self { setback: Setback::Refused, why: why.to_string(), pause: None }
     }
 
-    /// The worker tries the step again after a pause.
+    /// Reports a temporary failure. The worker tries the step again after a pause.
     pub fn retry(why: impl Display) -> Self {
         Self { setback: Setback::Failed, why: why.to_string(), pause: None }
     }
 
-    /// A service has accepted the work, and isn't done yet. The run waits without failing, and the
-    /// next attempt finds the note, such as a job's id, in [`Step::pending`]. In a saga without
-    /// [results](crate::Saga::with_results), this is a plain retry.
+    /// Reports that the called service has accepted the work, but isn't done yet. The run waits
+    /// without failing. The next attempt can read `note`, such as a job's id, from
+    /// [`Step::pending`]. In a saga without [results](crate::Saga::with_results), this error causes
+    /// a plain retry.
     pub fn pending(note: impl Display) -> Self {
         Self { setback: Setback::Pending, why: note.to_string(), pause: None }
     }

@@ -9,15 +9,15 @@ thread_local! {
     static CURRENT: RefCell<Option<Arc<str>>> = const { RefCell::new(None) };
 }
 
-/// The `traceparent` of the run that the calling code works for, if any.
+/// The `traceparent` of the saga run that the calling code is part of, if any.
 ///
-/// Pass this function to `ClientBuilder::traceparent`. The members then report the run's records,
-/// and the calls that its steps make, in the run's trace.
+/// Pass this function to `ClientBuilder::traceparent`. The run's trace then includes the cluster's
+/// spans for writing the run's records, and for the requests that the run's steps send.
 pub fn current_traceparent() -> Option<String> {
     CURRENT.with_borrow(|current| current.as_deref().map(str::to_owned))
 }
 
-/// Sets [`current_traceparent`] whenever the future is polled.
+/// Runs the future so that [`current_traceparent`] returns `traceparent` during each poll.
 pub(super) async fn scope<T>(traceparent: String, future: impl Future<Output = T>) -> T {
     struct Restore(Option<Arc<str>>);
     impl Drop for Restore {
@@ -33,8 +33,8 @@ pub(super) async fn scope<T>(traceparent: String, future: impl Future<Output = T
     .await
 }
 
-/// Returns a new run's trace id: the id in the `traceparent` of its starter, or else a hash of its
-/// request.
+/// Returns the trace id for a new run: the id in `starter`, which is the `traceparent` of the
+/// client that started the run, or else a hash of the start request.
 pub(super) fn id_of(request: &KeyValue, starter: Option<String>) -> String {
     let is_id = |id: &&str| {
         id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) && id.bytes().any(|byte| byte != b'0')

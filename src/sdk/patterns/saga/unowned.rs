@@ -1,5 +1,5 @@
-//! Changes a run whose share has no owner. These functions take the share's lock, as a worker
-//! would.
+//! Changes a run directly when no worker owns the run's share. These functions take the share's
+//! lock first, as a worker would.
 
 use ringfence_client::{Client, Compare, Error as ClientError, KeyValue, Txn};
 
@@ -37,8 +37,8 @@ pub(super) async fn change(
     Ok(answer?.succeeded)
 }
 
-/// Moves a run to this worker's version if the run's version has no worker. Returns true if it
-/// moved the run.
+/// Moves a run to this worker's version of the saga, if no worker serves the run's current version.
+/// Returns true if the run was moved.
 pub(super) async fn hand_over(engine: &Engine, share: &Share, id: &str, stored: &KeyValue) -> Result<bool> {
     let Engine { client, settings, .. } = engine;
     let workers = settings.keys.workers(client).await?;

@@ -1,10 +1,11 @@
-//! The wait of a run, and the clock that it uses.
+//! What a run waits for, and the clock that times the wait.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// A run's wait. It is stored in the record, so it occupies no worker and survives their restarts.
+/// What a run waits for, and until when. The wait is stored in the run's record, so it occupies no
+/// worker and survives worker restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wait {
@@ -24,7 +25,7 @@ pub enum WaitKind {
     Time,
     /// The signal that has the step's name.
     Signal,
-    /// A service that has accepted the step, and still works on it.
+    /// The result from a service that has accepted the step and is still working on it.
     Service,
     /// The time at which a service has asked to be called again.
     Retry,
@@ -41,7 +42,8 @@ impl WaitKind {
         }
     }
 
-    /// Whether the wait is a step of its own, and not a pause between two calls.
+    /// Whether the wait is a step in the saga's definition, rather than a pause between two
+    /// attempts at a call.
     pub(super) fn is_step(self) -> bool {
         matches!(self, Self::Time | Self::Signal)
     }

@@ -1,4 +1,5 @@
-//! One worker process: it owns shares of a version, and drives each run in them.
+//! One worker process. It owns shares of the runs of one saga version, and executes each run in
+//! those shares.
 
 use std::{
     fmt,
@@ -29,7 +30,8 @@ use crate::{
 /// step's timeout.
 const LAST_WRITES: Duration = Duration::from_secs(30);
 
-/// A worker of a saga. Dropping it drops its steps, and other workers continue its runs.
+/// A worker of a saga. Dropping the worker cancels the steps in progress, and other workers
+/// continue those runs.
 #[must_use = "the worker stops when this is dropped"]
 pub struct Worker {
     shards: ShardWorker,
@@ -56,8 +58,8 @@ impl Worker {
     }
 
     /// Waits until the worker can't continue, because it lacks a permission or the cluster was
-    /// replaced. Stop it then, so that others take its runs. An outage doesn't end this wait.
-    /// Cancel safe.
+    /// replaced. The caller should then stop the worker, so that other workers take over its runs.
+    /// An outage doesn't make this call return. Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut denied = self.engine.denied.subscribe();
         tokio::select! {
@@ -67,23 +69,24 @@ impl Worker {
         }
     }
 
-    /// Why the worker had to wait in the last 20 s, such as an outage or a full state.
+    /// The error that made the worker wait during the last 20 s, if any, such as an outage or a
+    /// full cluster state.
     pub fn trouble(&self) -> Option<Error> {
         self.shards.trouble().or(self.engine.trouble())
     }
 
-    /// The shares whose runs this worker executes, out of 64.
+    /// The shares that this worker owns. A saga's runs are divided into 64 shares.
     pub fn shares(&self) -> Vec<u32> {
         self.shards.shares()
     }
 
-    /// Counts this worker's calls, and its waiting and stuck runs.
+    /// Counts the calls that this worker is making, and its runs that are waiting or stuck.
     pub fn load(&self) -> WorkerLoad {
         self.engine.load()
     }
 
-    /// Gives running steps their [grace](crate::Saga::grace) to end, and hands all runs to the
-    /// other workers.
+    /// Gives running steps the [grace period](crate::Saga::grace) to finish, and hands all runs
+    /// over to the other workers.
     pub async fn stop(self) {
         self.engine.stopping.send_replace(true);
         self.shards.stop().await;
@@ -97,22 +100,22 @@ impl fmt::Debug for Worker {
 }
 
 /// Checks that the worker may write the saga's keys, so that it doesn't take shares that it can't
-/// serve. The operations are in a branch that never runs, but the cluster checks permissions for
-/// both branches.
+/// serve. The check is a transaction whose writes are in the branch that never runs; the cluster
+/// checks permissions for both branches.
 async fn check_rights(engine: &Engine) -> Result<()> {
     let keys = &engine.settings.keys;
     let all = [Keys::waiting, Keys::run, Keys::done, Keys::ask, Keys::input, Keys::signals].map(|key| key(keys, "~"));
     let txn = all.iter().fold(Txn::new(), |txn, key| txn.otherwise(Op::get(key)).otherwise(Op::delete(key)));
     match engine.client.kv().txn(txn).await {
-        // An unknown outcome passes too, because a member checks permissions before it proposes a
-        // write.
+        // An unknown outcome also proves the permissions, because a member checks them before it
+        // proposes a write.
         Ok(_) | Err(ringfence_client::Error::Unknown { .. }) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-/// Records the version's format on first use. Fails if the version was used with the other format,
-/// because its runs' data has a different shape.
+/// Stores the record format of this saga version on first use. Fails if the version was already
+/// used with the other format, because the data of existing runs then has a different shape.
 async fn fix_format(engine: &Engine) -> Result<()> {
     let Settings { keys, version, has_results, .. } = &engine.settings;
     let (kv, mark) = (engine.client.kv(), keys.format(*version));
@@ -130,8 +133,8 @@ async fn fix_format(engine: &Engine) -> Result<()> {
     Err(Error::Conflict { message })
 }
 
-/// Returns the task that watches requests, and starts it if necessary. Only shares keep it alive,
-/// so a worker without shares has no watch.
+/// Returns the task that watches for requests, and starts the task if necessary. Only shares hold
+/// strong references to the task, so a worker without shares has no watch.
 fn shared_feed(feed: &Mutex<Weak<Task>>, engine: &Arc<Engine>) -> Arc<Task> {
     let mut feed = feed.lock();
     let task = feed.upgrade().unwrap_or_else(|| Arc::new(Task::spawn(watch_requests(engine.clone()))));

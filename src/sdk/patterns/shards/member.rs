@@ -1,4 +1,5 @@
-//! The task that keeps one process in the fleet: it joins, takes shares, and gives them up.
+//! The task that keeps one process in the fleet: it joins the fleet, acquires shares, and releases
+//! them.
 
 use std::{collections::BTreeMap, convert::Infallible, future::pending, time::Duration};
 
@@ -22,10 +23,12 @@ use crate::{
     view::View,
 };
 
-/// The minimum pause between plans. Changes come in bursts, and each plan scans all shares.
+/// The minimum pause between two computations of the plan. Changes come in bursts, and each plan
+/// scans all shares.
 const PLAN_PAUSE: Duration = Duration::from_millis(25);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(1);
-/// The time after which a process tries again to give up shares that were busy.
+/// How long a process waits before it tries again to give up shares whose work was too busy to
+/// move.
 const BUSY_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum number of claims in flight. The cluster commits concurrent claims in one batch.
 const CLAIMS_AT_ONCE: usize = 64;
@@ -139,7 +142,7 @@ struct Tenure<'a> {
     view: View<Entry>,
     membership: LockGuard,
     planner: Planner,
-    /// Tasks report their share and token here when they end.
+    /// When a share's task ends, it sends the share's number and token on this channel.
     end: mpsc::UnboundedSender<(u32, Token)>,
     ended: mpsc::UnboundedReceiver<(u32, Token)>,
 }
@@ -147,7 +150,7 @@ struct Tenure<'a> {
 struct Held {
     token: Token,
     task: Task,
-    /// Dropping this sender asks the work to stop. `None` once that has happened.
+    /// Dropping this sender asks the work to stop. `None` once the work has been asked to stop.
     stay: Option<watch::Sender<()>>,
 }
 
@@ -218,22 +221,23 @@ impl Tenure<'_> {
         }
     }
 
-    /// Takes and releases shares according to the current view. Returns when to run again even if
-    /// the view doesn't change.
+    /// Takes and releases shares according to the current view. Returns the time at which to call
+    /// this function again, even if the view doesn't change.
     async fn adjust(&mut self) -> Result<Option<Instant>> {
         while let Ok(ended) = self.ended.try_recv() {
             self.forget(ended);
         }
-        // Wait until the view includes all our grants. After that, a claim of ours that it lacks
-        // has been lost.
+        // Wait until the view has caught up with all claims granted to this process. If the view
+        // lacks one of those claims after that, the claim has been lost.
         self.view.wait_for(self.held.values().map(|held| held.token).fold(self.membership.token(), Token::max)).await;
         let count = self.member.settings.count;
         let info = self.view.read(|_, all| ShardsInfo::of(count, all.values().filter_map(|entry| entry.claim())));
         self.held.retain(|share, held| info.owners.get(share).is_some_and(|owner| owner.token == held.token));
         self.publish();
         if !matches!(self.view.get("count").as_deref(), Some(Entry::Count(fixed)) if *fixed == count) {
-            // Store the count again. Otherwise a process with a different count could join, and a
-            // key would have two owners.
+            // The stored number of shares is missing or differs, so store or verify it again.
+            // Otherwise a process with a different number could join, and a key would have two
+            // owners.
             self.member.fix_count().await?;
         }
         if !info.members.contains(&self.session.id()) {
@@ -316,7 +320,8 @@ impl Tenure<'_> {
         self.member.status.send_modify(|status| status.shares = self.held.keys().copied().collect());
     }
 
-    /// A planted mistake: work begins because the view shows the share as free.
+    /// A deliberate bug for testing: starts the work as soon as the view shows the share as free,
+    /// before the lock is granted.
     #[cfg(madsim)]
     fn work_before_grant(&self, shares: &[u32]) {
         for number in shares {

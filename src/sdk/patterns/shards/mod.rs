@@ -1,9 +1,12 @@
-//! Numbered shares of work, each with one live owner, spread evenly over a fleet.
+//! Divides work into numbered shares, and spreads the shares evenly over a fleet of processes. Each
+//! share has one live owner.
 //!
-//! Invariant: work on a share runs only while its process holds that share's lock. A view of
-//! members and owners (`roster`) tells a process which locks to try (`plan`), but only the lock
-//! grants ownership. `member` is the task that does this for one process, and `share` runs the
-//! work.
+//! Invariant: a process works on a share only while it holds that share's lock.
+//!
+//! - `roster` reads which processes are in the fleet, and which shares they own.
+//! - `plan` decides from that which locks a process tries to take. Only the lock grants ownership.
+//! - `member` is the task that takes and releases the locks for one process.
+//! - `share` runs the work for one share.
 
 mod member;
 mod plan;
@@ -30,7 +33,7 @@ pub use share::{Share, share_of};
 /// shares times processes.
 const SHARES_MAX: u32 = 1024;
 
-/// Work in numbered shares. Every process of a fleet runs the same `Shards`.
+/// Work that is divided into numbered shares. Every process of a fleet runs the same `Shards`.
 #[derive(Clone, Debug)]
 #[must_use = "no share is taken before `run`"]
 pub struct Shards {
@@ -39,7 +42,8 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Divides the work called `name` into 1 to 1024 shares. The first use fixes the number.
+    /// Divides the work called `name` into 1 to 1024 shares. The number of shares can't change
+    /// after the name's first use.
     pub fn of(client: &Client, name: impl Into<String>, count: u32) -> Self {
         let name = name.into();
         let (keys, session, grace) = (Keys::of(&name), SessionOptions::new(), Duration::from_secs(30));
@@ -53,8 +57,8 @@ impl Shards {
         self
     }
 
-    /// How long a dead process keeps its shares, and the longest outage of the cluster that work
-    /// can outlast. 10 s by default.
+    /// Sets how long a dead process keeps its shares. This is also the longest cluster outage
+    /// during which the work keeps running. The default is 10 s.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.session = self.settings.session.ttl(ttl);
         self
@@ -66,18 +70,20 @@ impl Shards {
         self
     }
 
-    /// How long work may continue after it was asked to leave, before its future is dropped.
-    /// 30 s by default.
+    /// Sets how long the work may continue after it was asked to stop. After that time, the work's
+    /// future is dropped. The default is 30 s.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.settings.grace = grace;
         self
     }
 
-    /// Joins the fleet in the background, and runs `work` in a task for each share it gets.
+    /// Joins the fleet in the background. For each share that this process gets, runs `work` in a
+    /// separate task.
     ///
-    /// The work should return when [`Share::is_leaving`]. If it returns earlier, the share is
-    /// released after a second and assigned again. If it panics, it restarts after a pause. If the
-    /// lease ends or the lock is released by force, its future is dropped.
+    /// The work should return once [`Share::is_leaving`] is true. If the work returns earlier, the
+    /// share is released after a second and assigned again. If the work panics, it is restarted
+    /// after a pause. If the lease ends or the lock is released by force, the work's future is
+    /// dropped.
     pub fn run<F, W>(self, work: F) -> ShardWorker
     where
         F: Fn(Share) -> W + Send + Sync + 'static,
@@ -86,8 +92,8 @@ impl Shards {
         self.run_weighed(work, |_| Some(0))
     }
 
-    /// Like [`Shards::run`], but a process with too many shares gives up those that are cheapest to
-    /// move. It keeps a share for as long as `cost_of_move` returns `None` for it.
+    /// Like [`Shards::run`], but a process with too many shares gives up the shares that are
+    /// cheapest to move. A share isn't given up while `cost_of_move` returns `None` for that share.
     pub(crate) fn run_weighed<F, W>(
         self,
         work: F,
@@ -121,8 +127,8 @@ impl Shards {
         Ok(ShardsInfo { resting: kvs.iter().filter_map(|kv| keys.resting_in(kv)).collect(), ..info })
     }
 
-    /// Tells operators why this process has stopped its worker for a while. [`Shards::describe`]
-    /// lists the reason until the guard is dropped or the session ends.
+    /// Publishes, for operators, why this process has temporarily stopped its worker.
+    /// [`Shards::describe`] lists the reason until the guard is dropped or the session ends.
     ///
     /// # Errors
     /// [`Error::Invalid`]; [`Error::Client`].
@@ -141,7 +147,8 @@ impl Shards {
     }
 }
 
-/// This process's part in [`Shards`]. Dropping it drops all work and releases the shares.
+/// A handle to this process's worker for [`Shards`]. Dropping the handle cancels all work and
+/// releases the shares.
 #[derive(Debug)]
 #[must_use = "the work stops when this is dropped"]
 pub struct ShardWorker {
@@ -151,7 +158,7 @@ pub struct ShardWorker {
 }
 
 impl ShardWorker {
-    /// Waits until this process has joined the fleet. It may own no share yet.
+    /// Waits until this process has joined the fleet. The process may not own any share yet.
     ///
     /// # Errors
     /// The reason why the process couldn't join. If the error [is transient](Error::is_transient),
@@ -167,8 +174,8 @@ impl ShardWorker {
     }
 
     /// Waits until this process gives up, because of an invalid name, a conflicting number of
-    /// shares, a missing permission, or a replaced cluster. It never gives up during an outage.
-    /// Cancel safe.
+    /// shares, a missing permission, or a replaced cluster. The process never gives up during an
+    /// outage. Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut status = self.status.clone();
         while status.changed().await.is_ok() {}

@@ -1,7 +1,8 @@
 //! Decides which shares a process tries to take, and how many it keeps.
 //!
-//! All processes compute the same plan from the same view. Carrying out a part of a plan doesn't
-//! change the rest, so processes whose views differ slightly rarely compete for a share.
+//! All processes compute the same plan from the same view. When some of a plan's assignments have
+//! been carried out, recomputing the plan gives the same remaining assignments. So processes whose
+//! views differ slightly rarely compete for a share.
 
 use std::{
     cmp::Reverse,
@@ -16,15 +17,15 @@ use super::roster::ShardsInfo;
 use crate::task::hash;
 
 /// Owned shares move only after the membership has been stable for this long. Otherwise each step
-/// of a rolling deployment would move them.
+/// of a rolling deployment would move shares.
 const QUIET: Duration = Duration::from_secs(3);
-/// If no free share is taken within this time, the plan skips the members that were due to take
-/// one. They may be dead, with sessions that haven't expired yet.
+/// If no free share is taken within this time, the plan skips the members that were due to take a
+/// share. Those members may be dead, with sessions that haven't expired yet.
 const TURN: Duration = Duration::from_millis(500);
 
 pub(super) struct Plan {
     pub(super) take: Vec<u32>,
-    /// Give up all shares beyond this number.
+    /// The process should give up all shares beyond this number.
     pub(super) keep: Option<u32>,
     /// The plan may change at this time, even if the view doesn't.
     pub(super) until: Option<Instant>,
@@ -33,7 +34,7 @@ pub(super) struct Plan {
 pub(super) struct Planner {
     me: SessionId,
     quiet_at: Instant,
-    /// Each member's number of shares at the last plan.
+    /// How many shares each member owned when the last plan was computed.
     loads: BTreeMap<SessionId, u32>,
     /// The other members that are due to take free shares, each with its deadline.
     turns: BTreeMap<SessionId, Instant>,
@@ -51,8 +52,8 @@ impl Planner {
         let loads = &self.loads;
         let free: Vec<u32> = (0..info.count).filter(|share| !info.owners.contains_key(share)).collect();
         let has_gained = |member: &SessionId| loads.get(member).unwrap_or(&0) > before.get(member).unwrap_or(&0);
-        // Reset the deadlines while any claim succeeds: the other members' claims may only be
-        // queued, and competing claims would slow them further.
+        // Reset the deadlines whenever any member has gained a share. The other members' claims may
+        // just be queued in the cluster, and competing claims would delay them further.
         if loads.keys().any(has_gained) {
             self.turns.clear();
         }
@@ -97,8 +98,8 @@ fn assign(loads: &BTreeMap<SessionId, u32>, free: &[u32]) -> BTreeMap<SessionId,
     assigned
 }
 
-/// The most shares that a member may keep. If shares don't divide evenly, the extra ones stay with
-/// members that already have them.
+/// The most shares that a member may keep. If shares don't divide evenly, the extra shares stay
+/// with their current owners.
 fn quota(loads: &BTreeMap<SessionId, u32>, count: u32, me: SessionId) -> u32 {
     let members = loads.len().max(1) as u32;
     let even = count / members;

@@ -93,7 +93,7 @@ pub struct ShardsInfo {
     pub members: Vec<SessionId>,
     /// The owner of each share that has one.
     pub owners: BTreeMap<u32, ShareOwner>,
-    /// The processes that have left for a while. Only `Shards::describe` lists them.
+    /// The processes that have temporarily left the fleet. Only `Shards::describe` lists them.
     pub resting: Vec<Resting>,
 }
 
@@ -107,7 +107,7 @@ pub struct Resting {
     pub reason: String,
 }
 
-/// The holder of a share's lock.
+/// The process that holds a share's lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareOwner {
@@ -143,7 +143,8 @@ impl ShardsInfo {
         loads
     }
 
-    /// Whether members own all shares, and their numbers of shares differ by at most one.
+    /// Whether every share is owned by a member, and no member owns more than one share more than
+    /// any other member.
     pub fn is_even(&self) -> bool {
         let loads = self.loads();
         let least = loads.values().min().copied().unwrap_or(0);

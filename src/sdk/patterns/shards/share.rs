@@ -12,8 +12,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::task::{backoff, catch_panic};
 
-/// The pause before a share is released after its work returned early. Without it, the lock would
-/// circle through the fleet at full speed.
+/// The pause before a share is released after its work returned early. Without the pause, the share
+/// would pass from process to process at full speed.
 const PAUSE_AFTER_RETURN: Duration = Duration::from_secs(1);
 const PAUSE_AFTER_PANIC_MAX: Duration = Duration::from_secs(30);
 
@@ -52,12 +52,12 @@ impl Share {
         share_of(key, self.count) == self.number
     }
 
-    /// The name of the share's lock, for `Txn::when_holds`.
+    /// The name of the share's lock, to pass to `Txn::when_holds`.
     pub fn lock(&self) -> &str {
         &self.lock
     }
 
-    /// The fencing token: greater than that of each earlier owner of this share.
+    /// The fencing token: greater than the token of every earlier owner of this share.
     pub fn token(&self) -> Token {
         self.token
     }
@@ -72,12 +72,12 @@ impl Share {
         self.stay.has_changed().is_err() || !self.session.is_valid()
     }
 
-    /// Waits until [`Share::is_leaving`]. Cancel safe.
+    /// Waits until [`Share::is_leaving`] is true. Cancel safe.
     pub async fn leaving(&self) {
         let _ = self.stay.clone().changed().await;
     }
 
-    /// Runs the work until it returns, its grace is over, or the lease ends.
+    /// Runs the work until it returns, the grace period is over, or the lease ends.
     pub(super) async fn run(&self, work: &Work, grace: Duration) {
         // Check the lease at every poll: after the process was suspended, the work may be woken
         // before the lease's timer fires.

@@ -1,4 +1,5 @@
-//! A consumer's life: it registers, waits for its lock, reacts, and starts over after a failure.
+//! A consumer's main loop: the consumer registers, waits for its lock, handles events, and starts
+//! over after a failure.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -22,7 +23,8 @@ use crate::error::{Error, Result};
 /// The pause before a consumer starts over. A standby can take the lock meanwhile.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// A handle of a running consumer. As with a spawned task, dropping the handle leaves it running.
+/// A handle to a running consumer. As with a spawned task, dropping the handle leaves the consumer
+/// running.
 #[derive(Debug)]
 pub struct Consumer {
     status: watch::Receiver<Status>,
@@ -38,7 +40,8 @@ struct Status {
 
 impl Streams {
     /// Starts a consumer, which calls `handler` for every event of every stream, in order. Of all
-    /// processes that use the same `consumer` name, one works and the others stand by.
+    /// processes that use the same `consumer` name, one process handles events and the others stand
+    /// by.
     ///
     /// The handler may run more than once for an event, but its reactions are stored once. An event
     /// that fails ten times is [parked](Streams::parked), but an [outage](super::Outage) doesn't
@@ -62,10 +65,10 @@ impl Streams {
 
 impl Consumer {
     /// Waits until the consumer's position is stored. From then on, retention keeps the events that
-    /// it hasn't handled.
+    /// the consumer hasn't handled.
     ///
     /// # Errors
-    /// The reason why the position couldn't be stored. Unless that is [`Error::Invalid`], the
+    /// The reason why the position couldn't be stored. Unless the error is [`Error::Invalid`], the
     /// consumer keeps trying.
     pub async fn ready(&self) -> Result<()> {
         let mut status = self.status.clone();
@@ -79,8 +82,8 @@ impl Consumer {
         self.status.borrow().trouble.clone()
     }
 
-    /// Stops the consumer and releases its lock. A handler that runs is dropped, and the next owner
-    /// handles its event again.
+    /// Stops the consumer and releases its lock. A running handler is cancelled, and the lock's
+    /// next owner handles that event again.
     pub async fn stop(self) {
         self.stop.notify_one();
         let _ = self.task.await;
@@ -117,7 +120,7 @@ impl Runner {
             _ = work => {}
         }
         if let Some(session) = session {
-            // If this fails, the session expires.
+            // If closing fails, the session expires by itself.
             let _ = session.close().await;
         }
     }

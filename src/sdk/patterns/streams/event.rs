@@ -8,8 +8,8 @@ use serde_json::value::RawValue;
 
 use crate::error::{Error, Result};
 
-/// Maximum number of events in one append. A transaction has at most 128 operations, and a
-/// consumer's position needs some of them.
+/// Maximum number of events in one append. A transaction has at most 128 operations, and some of
+/// those are needed to store a consumer's position.
 pub(super) const EVENTS_MAX: usize = 100;
 /// Maximum size of an event's data. Every member keeps every event in memory.
 pub(super) const EVENT_BYTES_MAX: usize = 64 << 10;
@@ -21,7 +21,7 @@ const KIND_BYTES_MAX: usize = 200;
 /// The state that a stream must be in for an append to succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// The stream may be at any version; the events follow its last one.
+    /// The stream may be at any version; the new events are added after its last event.
     Any,
     /// The stream has no events. The same as `Version(0)`.
     New,
@@ -54,8 +54,8 @@ struct Stored<'a> {
 }
 
 impl Event {
-    /// Creates an event from JSON text or a [`serde_json::Value`]. Empty text means `null`. The
-    /// append refuses text that isn't JSON.
+    /// Creates an event from JSON text or a [`serde_json::Value`]. Empty text means `null`. Invalid
+    /// JSON is refused later, when the event is appended.
     pub fn new(kind: impl Into<String>, json: impl Display) -> Self {
         let json = json.to_string();
         let json = json.trim_start_matches('\u{feff}').trim();
@@ -75,7 +75,7 @@ impl Event {
     /// Decodes the data.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it doesn't fit the type.
+    /// [`Error::Invalid`] if the data doesn't fit `T`.
     pub fn data<'a, T: Deserialize<'a>>(&'a self) -> Result<T> {
         serde_json::from_str(&self.json).map_err(|why| {
             Error::invalid(format!("the data of the event {:?} is not the expected JSON: {why}", self.kind))
@@ -110,7 +110,7 @@ pub(super) fn encode_all(events: impl IntoIterator<Item = Event>) -> Result<Vec<
     Ok(values)
 }
 
-/// An [`Event`] with its place in a stream.
+/// A stored [`Event`], with its stream and version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordedEvent {
     event: Event,

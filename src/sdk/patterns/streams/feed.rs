@@ -1,7 +1,8 @@
-//! Delivers all events from a position on: stored ones page by page, then new ones from a watch.
+//! Delivers all events from a given position: first the stored events, page by page, and then new
+//! events from a watch.
 //!
-//! It always reads pages first, because a watch from an old revision may fail as compacted, or
-//! replay events that have since been deleted.
+//! The feed always reads pages first. A watch from an old revision could fail because that revision
+//! was compacted, or could replay events that have since been deleted.
 
 use ringfence_client::{Client, Error, GetOptions, KeyValue, Result, SortBy, WatchItem, WatchOptions, Watcher};
 
@@ -14,7 +15,7 @@ pub(super) struct Delivery {
     pub(super) next: Position,
 }
 
-/// Reads the events of all streams in order, from [`Streams::follow`].
+/// Reads the events of all streams in order. Created by [`Streams::follow`].
 pub struct Follower {
     streams: Streams,
     feed: Feed,
@@ -22,15 +23,15 @@ pub struct Follower {
 
 impl Streams {
     /// Follows all events from a position on. Unlike a consumer, a follower stores nothing in the
-    /// cluster, and doesn't hold up retention.
+    /// cluster, and doesn't keep retention from deleting events.
     pub fn follow(&self, from: Position) -> Follower {
         Follower { streams: self.clone(), feed: Feed::new(&self.client, self.keys().events(), from) }
     }
 }
 
 impl Follower {
-    /// Waits for the next events, and returns each with its position. A malformed record comes as
-    /// an error in its place. Cancel safe.
+    /// Waits for the next events, and returns each with its position. For a malformed record, an
+    /// error is returned instead of the event. Cancel safe.
     ///
     /// # Errors
     /// An invalid name, and the errors of a read or a watch. The next call continues at the same
@@ -70,7 +71,8 @@ impl Feed {
         Self { client: client.clone(), prefix, next: from, source: Source::Pages }
     }
 
-    /// Returns the next events, possibly none. The first call returns only stored ones.
+    /// Returns the next events, possibly none. The first call returns only events that were already
+    /// stored.
     pub(super) async fn next(&mut self) -> Result<Vec<Delivery>> {
         let result = match &mut self.source {
             Source::Pages => self.page().await,
@@ -99,8 +101,9 @@ impl Feed {
         let options = GetOptions::prefix(&self.prefix).created_in(self.next.revision..).sort_by(SortBy::CreateRevision);
         let mut page = self.client.kv().get_with(options).await?;
         if page.more {
-            // Drop the page's last revision, which may be incomplete. The first revision is always
-            // complete, because a page can hold any transaction.
+            // Drop the events of the page's last revision, because more of them may be on the next
+            // page. The page's first revision is always complete, because a page is large enough
+            // for any transaction.
             let last = page.kvs.last().map_or(0, |kv| kv.create_revision);
             let whole = page.kvs.partition_point(|kv| kv.create_revision < last);
             if whole > 0 {
@@ -115,8 +118,8 @@ impl Feed {
         Ok(deliveries)
     }
 
-    /// Assigns positions to the events of whole revisions, and skips those before the feed's
-    /// position.
+    /// Assigns positions to the events, and skips the events before the feed's position. `kvs` must
+    /// contain every event of each of its revisions.
     fn deliver(&mut self, mut kvs: Vec<KeyValue>) -> Vec<Delivery> {
         kvs.sort_by(|one, other| (one.create_revision, &one.key).cmp(&(other.create_revision, &other.key)));
         let mut deliveries = Vec::with_capacity(kvs.len());

@@ -1,12 +1,14 @@
-//! Events with versions, and reactions that follow them exactly once.
+//! Streams of versioned events, and consumers whose reactions to each event are stored exactly
+//! once.
 //!
 //! Invariants:
 //!
-//! - A stream's versions have no gaps. Retention deletes from the front, and never the last event.
-//! - Events are ordered by the revision that created them, and within it by key.
-//! - A consumer's reactions and its new position are one transaction under its lock.
-//! - Retention deletes only from revisions that every consumer has finished, so an index within a
-//!   revision keeps its meaning.
+//! - A stream's versions have no gaps. Retention deletes a stream's oldest events first, and never
+//!   deletes its last event.
+//! - Events are ordered by the revision that created them, and by key within one revision.
+//! - A consumer stores its reactions and its new position in one transaction, under its lock.
+//! - Retention deletes an event only after every consumer has handled that event's whole revision.
+//!   So a position's index within a revision always refers to the same event.
 //!
 //! Read `event` and `records` first, then `store` for appends and folds, and `upkeep` for
 //! retention. `consumer` takes the lock, and `reactor` handles the events that `feed` delivers.

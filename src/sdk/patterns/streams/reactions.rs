@@ -11,15 +11,15 @@ use crate::{
     names::check_id,
 };
 
-/// Maximum number of streams in one handler's reactions. Each takes two of a transaction's 128
-/// comparisons.
+/// Maximum number of streams in one handler's reactions. Each stream needs two of a transaction's
+/// 128 comparisons.
 const STREAMS_MAX: usize = 64;
 
-/// Why a handler failed. `?` converts any error, and `.into()` any text.
+/// Why a handler failed. Convert any error to this type with `?`, and any string with `.into()`.
 pub type HandlerError = Box<dyn std::error::Error + Send + Sync>;
 
-/// A handler's error that reports that one of its dependencies is down. The consumer then retries
-/// the event until the outage ends, and doesn't park it.
+/// An error with which a handler reports that a service it depends on is down. The consumer then
+/// retries the event until the outage ends, and doesn't park the event.
 ///
 /// Failed connections and the cluster's transient errors count as outages even without this
 /// wrapper.
@@ -34,7 +34,8 @@ impl Outage {
     }
 }
 
-/// Whether an error, or one of its causes, is an outage. An outage doesn't count against the event.
+/// Whether an error, or one of its causes, is an outage. An outage doesn't count as a failed
+/// attempt to handle the event.
 pub(super) fn is_outage(error: &(dyn std::error::Error + 'static)) -> bool {
     use std::io::ErrorKind::{ConnectionRefused, HostUnreachable, NetworkDown, NetworkUnreachable};
     let is_down = |error: &std::io::Error| {
@@ -47,7 +48,8 @@ pub(super) fn is_outage(error: &(dyn std::error::Error + 'static)) -> bool {
         || error.source().is_some_and(is_outage)
 }
 
-/// The events that follow from one event. They are stored together with the consumer's position.
+/// The new events that a handler appends in response to one event. They are stored together with
+/// the consumer's position.
 #[derive(Debug, Default)]
 pub struct Reactions {
     events: Vec<(String, Event)>,
@@ -64,13 +66,15 @@ pub(super) struct Append {
 pub(super) type Appends = BTreeMap<String, Append>;
 
 impl Reactions {
-    /// Adds an event to a stream of the same store: at most 100 events, to at most 64 streams.
+    /// Adds an event to a stream of the same store. One handler call can add at most 100 events, to
+    /// at most 64 streams.
     pub fn append(&mut self, stream: impl Into<String>, event: Event) {
         self.events.push((stream.into(), event));
     }
 
-    /// Makes all reactions depend on a stream's version. If the stream has moved on, nothing is
-    /// stored and the handler runs again. Use it when the handler decides by a fold.
+    /// Makes all reactions conditional on a stream's version. If the stream is at another version,
+    /// nothing is stored and the handler runs again. Use this when the handler's decision depends
+    /// on a state that it folded from that stream.
     pub fn expect(&mut self, stream: impl Into<String>, expected: Expected) {
         self.expected.insert(stream.into(), expected);
     }

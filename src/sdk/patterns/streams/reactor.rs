@@ -19,16 +19,16 @@ use crate::{
 };
 
 const ATTEMPTS_MAX: u32 = 10;
-/// The longest pause between attempts. It is short, about 6 s for all attempts, because later
-/// events wait while one is failing.
+/// The longest pause between attempts to handle an event. The pauses are short, about 6 s in total,
+/// because a failing event delays all later events.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// For events without reactions, the position is saved only after this many events or this much
 /// time.
 const UNSAVED_MAX: usize = 100;
 const UNSAVED_TIME_MAX: Duration = Duration::from_secs(1);
 const OUTAGE_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// How often a consumer checks for requests to redeliver parked events, and how many it takes at a
-/// time.
+/// How often a consumer checks for requests to redeliver parked events, and how many requests it
+/// reads at a time.
 const AGAIN_PAUSE: Duration = Duration::from_secs(2);
 const AGAIN_AT_ONCE: u32 = 1000;
 const WHY_LETTERS_MAX: usize = 1000;
@@ -45,11 +45,13 @@ pub(super) struct Reactor<'a> {
     pub(super) streams: &'a Streams,
     pub(super) name: &'a str,
     pub(super) handler: &'a Handler,
-    /// Publishes why the consumer can't advance, or `None` once it can again.
+    /// Reports the error that keeps the consumer from advancing, or `None` once the consumer
+    /// advances again.
     pub(super) report: &'a (dyn Fn(Option<Error>) + Sync),
     pub(super) guard: &'a LockGuard,
     pub(super) saved: Checkpoint,
-    /// The revision that wrote `saved`. Each write compares it, so a late duplicate has no effect.
+    /// The revision at which `saved` was written. Each write of the checkpoint is conditional on
+    /// this revision, so a delayed duplicate of a write has no effect.
     pub(super) saved_in: Revision,
 }
 
@@ -59,8 +61,8 @@ impl Reactor<'_> {
         let stored = client.kv().get(keys.checkpoint(self.name)).await?.ok_or_else(|| self.displaced())?;
         (self.saved, self.saved_in) = (decode(&stored)?, stored.mod_revision);
         let mut feed = Feed::new(client, keys.events(), self.saved.position);
-        // One of the first stored events may have crashed the previous owner. So each attempt at
-        // those events is recorded before the handler runs.
+        // The lock's previous owner may have crashed on one of the first events after the saved
+        // position. So for those events, record each attempt before the handler runs.
         let mut suspects = UNSAVED_MAX;
         let mut check_at = Instant::now() + AGAIN_PAUSE;
         loop {
@@ -137,8 +139,8 @@ impl Reactor<'_> {
                 Err(Failure::Outage(why)) => why,
             };
             if self.saved.attempts > attempts {
-                // Take back the recorded attempt, or restarts during the outage would add up and
-                // park the event.
+                // Remove the record of this attempt. Otherwise each restart during the outage would
+                // count as a failed attempt, and the event would end up parked.
                 self.save(Checkpoint { attempts, ..self.saved }, Txn::new()).await?;
             }
             (self.report)(Some(Error::Outage { message }));
@@ -151,11 +153,12 @@ impl Reactor<'_> {
         Ok(result)
     }
 
-    /// Redelivers the parked events that an operator has requested.
+    /// Handles the parked events that an operator has asked to redeliver.
     async fn handle_requested(&mut self) -> Result<()> {
         let (kv, keys) = (self.streams.client.kv(), self.streams.keys());
         let prefix = keys.all_again(self.name);
-        // Ignore errors: the next check tries again, and the feed and the session report outages.
+        // Ignore errors, because the next check tries again. Outages are already reported by the
+        // feed and the session.
         let Ok(requests) = kv.get_with(GetOptions::prefix(&prefix).limit(AGAIN_AT_ONCE)).await else { return Ok(()) };
         for request in requests.kvs {
             // Delete the request first, so that an event that crashes the process does so only
@@ -171,12 +174,13 @@ impl Reactor<'_> {
         Ok(())
     }
 
-    /// Stores the reactions and unparks the event in one transaction, or notes the new failure.
+    /// Calls the handler for a parked event. On success, stores the reactions and unparks the event
+    /// in one transaction. On failure, records the new error.
     async fn handle_again(&mut self, mut copy: KeyValue, mut parked: Parked) -> Result<()> {
         let key = std::mem::replace(&mut copy.key, parked.key.clone().into());
         (copy.value, copy.create_revision) = (parked.record.clone().into(), parked.position.revision);
         // Prefer the original, which an operator may have corrected. Use the parked copy if
-        // retention has deleted it.
+        // retention has deleted the original.
         let original = self.streams.client.kv().get(&parked.key).await?;
         let reactions = match self.streams.decode(&original.unwrap_or(copy)) {
             Ok(event) => self.call_through_outages(&event, self.saved.attempts).await?,
@@ -239,7 +243,7 @@ impl Reactor<'_> {
         let parked = Parked {
             position: *at,
             key: String::from_utf8_lossy(&kv.key).into_owned(),
-            // Truncate the copy. Only a record that another program wrote can exceed this length.
+            // Truncate the copy. A record can be longer than this only if another program wrote it.
             record: String::from_utf8_lossy(&kv.value[..kv.value.len().min(2 * EVENT_BYTES_MAX)]).into_owned(),
             why: why.chars().take(WHY_LETTERS_MAX).collect(),
         };
@@ -261,8 +265,8 @@ impl Reactor<'_> {
             };
             (self.report)(Some(error.into()));
             if self.saved.attempts > 0 {
-                // Reset the recorded attempts, so that restarts during this wait don't park the
-                // event.
+                // Reset the stored count of attempts, so that restarts during this wait don't park
+                // the event.
                 self.try_save(Checkpoint::at(self.saved.position), Txn::new()).await?;
             }
             failures += 1;

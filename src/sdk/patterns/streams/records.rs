@@ -11,8 +11,8 @@ use crate::error::{Error, Result};
 const VERSION_DIGITS: usize = 12;
 /// The upper bound of every range of versions.
 pub(super) const VERSION_END: u64 = 10_u64.pow(VERSION_DIGITS as u32) - 1;
-/// Checkpoints are padded to this size. They never grow, so a consumer can advance while the
-/// cluster's state is full.
+/// Checkpoints are padded to this size. A checkpoint therefore never grows, so a consumer can
+/// advance even while the cluster's state is full.
 const CHECKPOINT_BYTES: usize = 96;
 
 /// Builds and parses the keys of one store.
@@ -67,8 +67,8 @@ impl Keys {
     /// Extends a transaction so that it appends `values` if the stream is at version `last`.
     pub(super) fn append(&self, txn: Txn, stream: &str, last: u64, values: &[String]) -> Txn {
         let key = |offset| self.event(stream, last.saturating_add(offset));
-        // Require that no later version exists at all. Checking only the next one isn't enough,
-        // because retention may have deleted it.
+        // Require that no later version exists at all. Checking only the next version isn't enough,
+        // because retention may have deleted that version.
         let mut txn = txn.when(Compare::absent(key(1)).each_below(format!("{}{stream}/:", self.events())));
         if last > 0 {
             txn = txn.when(Compare::exists(key(0)));
@@ -77,12 +77,13 @@ impl Keys {
     }
 }
 
-/// A place in the order of all events. A consumer has handled every event before its position.
+/// A position in the sequence of all events. A consumer has handled every event before its
+/// position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Position {
     /// A revision of the cluster.
     pub revision: Revision,
-    /// The event's index among those of that revision, in key order, from 0.
+    /// The event's index among the events of that revision, in key order, from 0.
     pub index: usize,
 }
 
@@ -112,7 +113,7 @@ impl Checkpoint {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Parked {
-    /// The event's place in the order of all events.
+    /// The event's position in the sequence of all events.
     pub position: Position,
     /// The event's key, which ends with its stream and version.
     pub key: String,
@@ -127,7 +128,8 @@ pub(super) fn decode<T: DeserializeOwned>(kv: &KeyValue) -> Result<T> {
     serde_json::from_slice(json).map_err(|why| Error::unreadable(&kv.key, why))
 }
 
-/// Refuses a version whose successors would not fit into a key.
+/// Refuses an expected version that is so high that the appended versions might not fit into a
+/// key's digits.
 pub(super) fn check_version(expected: Expected) -> Result<()> {
     let limit = VERSION_END - EVENTS_MAX as u64;
     match expected.version().filter(|version| *version >= limit) {

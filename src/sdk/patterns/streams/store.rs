@@ -15,18 +15,18 @@ use crate::{
     names::{check_id, check_name},
 };
 
-/// Maximum number of events in one read. The cluster counts every key of a range, so reads ask for
-/// short ranges.
+/// Maximum number of events in one read. The cluster counts every key in the requested range, even
+/// beyond the limit, so each read asks for a short range.
 pub(super) const PAGE: u64 = 1000;
 /// Maximum number of cached stream versions. A cache miss costs two more requests.
 const HINTS_MAX: usize = 10_000;
 /// The number of append queues: enough that different streams rarely share one.
 const QUEUES: usize = 256;
 
-/// A store of streams of events, under one name. Cheap to clone.
+/// A named store of event streams. Cheap to clone.
 ///
-/// Every call fails with [`Error::Invalid`] for an unacceptable name, with [`Error::Unreadable`] if
-/// it meets a malformed record, and with [`Error::Client`] if the cluster fails or refuses it.
+/// Any method can fail with [`Error::Invalid`] for an invalid name, with [`Error::Unreadable`] for
+/// a malformed record, and with [`Error::Client`] if the cluster fails or refuses the request.
 #[derive(Clone, Debug)]
 pub struct Streams {
     pub(super) client: Client,
@@ -38,13 +38,14 @@ pub struct Streams {
 #[derive(Debug)]
 struct Shared {
     keys: Keys,
-    /// The session that gives appends their sequence numbers, so that the client can retry them
-    /// after a leader change.
+    /// The session that gives appends their sequence numbers, so that the client can safely retry
+    /// an append after a leader change.
     session: Mutex<Option<Session>>,
-    /// The last known version of each stream. It may be stale; the cluster checks every append.
+    /// The last known version of each stream. A stale entry is harmless, because the cluster checks
+    /// the version on every append.
     hints: Mutex<BTreeMap<String, u64>>,
-    /// Serializes the appends to a stream that use [`Expected::Any`]. Run concurrently, all but one
-    /// would conflict in each round.
+    /// Serializes a stream's appends that use [`Expected::Any`]. If they ran concurrently, all but
+    /// one of them would conflict and have to retry.
     queues: Vec<tokio::sync::Mutex<()>>,
 }
 
@@ -76,8 +77,9 @@ impl Streams {
     /// dropped, the append may still happen.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if the stream is not at the expected version. A refusal with the reason
-    /// `STATE_FULL` names the consumer that holds up retention, if there is one.
+    /// [`Error::Conflict`] if the stream is not at the expected version. If the cluster refuses
+    /// with `STATE_FULL` and a lagging consumer keeps retention from deleting events, the error
+    /// names that consumer.
     pub async fn append(
         &self,
         stream: &str,
@@ -119,8 +121,8 @@ impl Streams {
         }
     }
 
-    /// Reads up to 1000 events from version `from` on, or from the oldest that retention has left.
-    /// The result is empty at the end of the stream.
+    /// Reads up to 1000 events starting at version `from`, or at the oldest remaining event if
+    /// retention has deleted that version. The result is empty at the end of the stream.
     pub async fn read(&self, stream: &str, from: u64) -> Result<Vec<RecordedEvent>> {
         self.check("stream", stream)?;
         let events = self.page(stream, from, from.saturating_add(PAGE)).await?;
@@ -130,7 +132,7 @@ impl Streams {
     /// Computes the current state from all events of a stream.
     ///
     /// # Errors
-    /// [`Error::NotFound`] if retention has deleted some of them: use [`Streams::fold_from`].
+    /// [`Error::NotFound`] if retention has deleted some of the events: use [`Streams::fold_from`].
     pub async fn fold<S>(&self, stream: &str, state: S, apply: impl FnMut(S, &RecordedEvent) -> S) -> Result<S> {
         self.fold_from(stream, state, apply, 0).await
     }
@@ -150,7 +152,8 @@ impl Streams {
         self.fold_between(stream, state, apply, 0, version).await
     }
 
-    /// Computes the current state from the `state` at `version` and the events after it.
+    /// Computes a stream's current state by applying the events after `version` to `state`, which
+    /// must be the state at that version.
     ///
     /// # Errors
     /// As [`Streams::fold_to`].
@@ -165,7 +168,7 @@ impl Streams {
         self.fold_between(stream, state, apply, version, last).await
     }
 
-    /// Lists the consumers with their positions, whether they run or not.
+    /// Lists the consumers with their positions, including consumers that aren't running.
     pub async fn consumers(&self) -> Result<BTreeMap<String, Position>> {
         check_name(&self.keys().name)?;
         let (prefix, mut consumers) = (self.keys().checkpoint(""), BTreeMap::new());
@@ -249,7 +252,8 @@ impl Streams {
         Ok(session)
     }
 
-    /// Finds the consumer with the oldest position, unless it has handled every event.
+    /// Finds the consumer with the oldest position. Returns `None` if even that consumer has
+    /// handled every event.
     async fn lagging(&self) -> Result<Option<String>> {
         let Some((name, at)) = self.consumers().await?.into_iter().min_by_key(|(_, at)| *at) else { return Ok(None) };
         let pending = GetOptions::prefix(self.keys().events()).created_in(at.revision..).keys_only().limit(1);
@@ -263,7 +267,8 @@ impl Streams {
         options: fn(GetOptions) -> GetOptions,
         mut visit: impl FnMut(&KeyValue) -> Result<()>,
     ) -> Result<()> {
-        // The range ends after the prefix, because `0` follows `/` in ASCII.
+        // The prefix ends with `/`, and `0` is the next ASCII character, so this range covers
+        // exactly the prefix.
         let (mut from, end) = (prefix.as_bytes().to_vec(), format!("{}0", prefix.trim_end_matches('/')));
         loop {
             let page = self.client.kv().get_with(options(GetOptions::range(&from, &end))).await?;
@@ -273,8 +278,8 @@ impl Streams {
         }
     }
 
-    /// Reads the stream's version, which refreshes the cache, and fails if it isn't the expected
-    /// one.
+    /// Fails unless the stream is at the expected version. Reading the version also refreshes the
+    /// cache.
     pub(super) async fn require(&self, stream: &str, expected: Expected) -> Result<()> {
         let actual = self.version(stream).await?;
         match expected.version() {

@@ -19,8 +19,8 @@ impl Streams {
         check_name(&self.keys().name)?;
         let mut streams = BTreeMap::new();
         let add = |kv: &KeyValue| {
-            // Skip malformed keys, so that they can't stop retention. Consumers report such a key
-            // by parking it.
+            // Skip malformed keys, so that they can't block retention. Operators still learn of
+            // such a key, because consumers park it.
             if let Ok((stream, version)) = self.keys().parse(&kv.key) {
                 let versions = streams.entry(stream.to_owned()).or_insert(version..=version);
                 *versions = *versions.start()..=version;
@@ -44,8 +44,9 @@ impl Streams {
         Ok(deleted)
     }
 
-    /// Deletes a stream's events up to and including version `through`, and returns their number.
-    /// The stream's last event stays, and so does every event that a consumer hasn't handled.
+    /// Deletes a stream's events up to and including version `through`, and returns how many were
+    /// deleted. The stream's last event stays, and so does every event that a consumer hasn't
+    /// handled.
     pub async fn trim(&self, stream: &str, through: u64) -> Result<u64> {
         let last = self.version(stream).await?;
         self.delete(stream, through.min(last.saturating_sub(1))).await
@@ -81,7 +82,7 @@ impl Streams {
     }
 
     /// Asks a consumer to handle a parked event again, out of its original order. The event stays
-    /// parked until the handler succeeds. Returns whether it was parked.
+    /// parked until the handler succeeds. Returns false if the event wasn't parked.
     pub async fn redeliver(&self, consumer: &str, position: Position) -> Result<bool> {
         self.check("consumer", consumer)?;
         let keys = self.keys();
@@ -89,17 +90,19 @@ impl Streams {
         Ok(self.client.kv().txn(txn.then(Op::put(keys.again(consumer, position), ""))).await?.succeeded)
     }
 
-    /// Removes an event from a consumer's parked ones. Returns whether it was among them.
+    /// Removes an event from a consumer's list of parked events. Returns false if the event wasn't
+    /// parked.
     pub async fn dismiss(&self, consumer: &str, position: Position) -> Result<bool> {
         self.check("consumer", consumer)?;
         Ok(self.client.kv().delete(self.keys().parked(consumer, position)).await?.deleted > 0)
     }
 
-    /// Forgets a consumer's position, so that it no longer holds up retention. If it starts again,
-    /// it reacts again to every stored event. Its parked events stay listed.
+    /// Deletes a consumer's position, so that the consumer no longer keeps retention from deleting
+    /// events. If the consumer is started again, it handles every stored event again. Its parked
+    /// events stay listed.
     ///
     /// # Errors
-    /// [`Error::Conflict`] if the consumer runs, [`Error::NotFound`] if it has no position.
+    /// [`Error::Conflict`] if the consumer is running, [`Error::NotFound`] if it has no position.
     pub async fn remove_consumer(&self, consumer: &str) -> Result<()> {
         self.check("consumer", consumer)?;
         let (lock, key) = (self.keys().lock(consumer), self.keys().checkpoint(consumer));

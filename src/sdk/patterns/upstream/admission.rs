@@ -1,7 +1,8 @@
-//! Takes one call through the breaker, the limits and the balancer.
+//! Admits one call to the service: checks the breaker and the limits, and lets the balancer pick an
+//! instance.
 //!
-//! The rate limiter's token is taken last, after any wait, so that admitted calls can't pile up and
-//! start together.
+//! A call takes its rate-limit token last, after all other waiting. Otherwise calls that already
+//! have tokens could pile up and start together.
 
 use std::{
     convert::Infallible,
@@ -24,14 +25,15 @@ use super::{
 };
 use crate::{error::Error, service::is_permanent};
 
-/// The reason why a call has no result. The service was called only for `Failed` and `Lost`.
+/// The reason why a call has no result. The service was called only if the error is `Failed` or
+/// `Lost`.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum CallError<E = Infallible> {
     /// The breaker is open.
     #[error("the circuit breaker is open")]
     Open,
-    /// A limit had no capacity within the wait, or this process has no session and so no share of
-    /// the limit.
+    /// A limit left no room for the call before the wait timed out. Also returned if this process
+    /// has no session, and therefore no share of the limit.
     #[error("the limit on calls is reached, or the cluster that shares it is unreachable")]
     Full,
     /// No instance is ready.
@@ -40,10 +42,12 @@ pub enum CallError<E = Infallible> {
     /// The call returned this error.
     #[error("{0}")]
     Failed(E),
-    /// The call was dropped, because its session ended and others may have its `at_once` slot.
+    /// The call was cancelled because this process's session ended. Another caller may now have the
+    /// call's `at_once` slot.
     #[error("the call was dropped, because the session that held its slot has ended")]
     Lost,
-    /// The settings are invalid, the cluster refuses this caller, or it has never answered.
+    /// The settings are invalid, the cluster refuses this caller, or the cluster has never
+    /// answered.
     #[error("{0}")]
     Unusable(Error),
 }
@@ -65,8 +69,8 @@ struct Slot {
     _counted: OwnedSemaphorePermit,
 }
 
-/// An admitted call, from [`Upstream::admit`](super::Upstream::admit). It is in flight until this
-/// is dropped.
+/// An admitted call, from [`Upstream::admit`](super::Upstream::admit). The call counts as in flight
+/// until the permit is dropped.
 #[must_use = "the call ends when this is dropped"]
 pub struct Permit {
     shared: Arc<Shared>,
@@ -97,9 +101,10 @@ impl Permit {
         }
     }
 
-    /// Moves the call to an instance that isn't in `tried`, after this one refused the connection.
-    /// The call keeps its place in the limits, and costs neither a retry nor a failure in the
-    /// breaker. Returns `false`, and changes nothing, if no instance is left.
+    /// Moves the call to an instance that isn't in `tried`, after the current instance refused the
+    /// connection. The call doesn't have to pass the limits again, uses no retry budget, and
+    /// doesn't count as a failure in the breaker. Returns `false`, and changes nothing, if no
+    /// instance is left.
     pub fn move_on(&mut self, tried: &[Address]) -> bool {
         let now = Instant::now();
         let balancer = &mut self.shared.state.lock().balancer;
@@ -148,8 +153,8 @@ enum Admission {
 }
 
 pub(super) async fn admit(shared: &Arc<Shared>, tried: &[Address]) -> Result<Permit, CallError> {
-    // Yield regularly. A caller that retries refusals in a tight loop would otherwise starve the
-    // background task on its thread.
+    // Yield regularly. Otherwise a caller that retries refused calls in a tight loop would starve
+    // the background task, if both run on the same thread.
     #[cfg(not(madsim))]
     tokio::task::coop::consume_budget().await;
     if shared.settings.at_once.is_none()
@@ -158,7 +163,7 @@ pub(super) async fn admit(shared: &Arc<Shared>, tried: &[Address]) -> Result<Per
     {
         return Ok(permit);
     }
-    // Box the slow path, so that the future stays small for calls that pass at once.
+    // Box the slow path, so that the future stays small for calls that are admitted immediately.
     Box::pin(wait_for_limits(shared, tried)).await
 }
 

@@ -1,7 +1,8 @@
-//! The task behind an upstream: two watches, and a session for the breaker and the limits.
+//! An upstream's background task. It runs two watches, and keeps a session for the breaker and the
+//! limits.
 //!
-//! It handles single events instead of using a `View`, because it must see that an instance started
-//! draining just before it left.
+//! The task handles each watch event itself instead of using a `View`. A view shows only the latest
+//! state, and could miss that an instance started draining just before it left.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -164,11 +165,12 @@ async fn keep_session(shared: &Shared) {
 async fn open_session(shared: &Shared, is_first: bool) -> Result<Session> {
     if let Some(at_once) = shared.settings.at_once {
         // Overwrite the stored number of permits only at startup, so that an old process that
-        // reconnects can't undo a deployment's change.
+        // reconnects can't revert the number that a newer deployment has set.
         let stored = shared.client.locks().describe(shared.key(SLOTS), 1).await?.permits;
         if stored.is_none_or(|stored| is_first && stored != at_once) {
             match shared.client.locks().set_permits(shared.key(SLOTS), Some(at_once)).await {
-                // If the number can't be stored, the one in the claims applies.
+                // If the cluster can't store the number of permits, the number given in each claim
+                // applies.
                 Err(error) if matches!(error.kind(), "LEVEL_TOO_LOW" | "STATE_FULL") => {}
                 other => other?,
             }
@@ -211,8 +213,8 @@ fn set_session(shared: &Shared, session: Option<Session>) {
 async fn sweep_slots(shared: &Shared, session: &Session) {
     loop {
         sleep(SLOT_SWEEP).await;
-        // List the claims before checking that no call is in flight. A call that begins after the
-        // check then owns none of them.
+        // List the claims first, and then check that no call is in flight. In this order, a call
+        // that begins after the check can't own any of the listed claims.
         let claims = shared.own_claims(SLOTS, session);
         if shared.slot_claims.available_permits() == shared.settings.slot_claims_max() {
             shared.release_strays(SLOTS, session, claims);

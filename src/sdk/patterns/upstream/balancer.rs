@@ -1,5 +1,6 @@
-//! Picks the instance for a call: the less busy of the next two in round-robin order, from the best
-//! group that has any.
+//! Picks the instance for a call. Instances are grouped by preference. Within the best non-empty
+//! group, the balancer takes the next two instances in round-robin order, and picks the less busy
+//! of the two.
 
 use std::{
     collections::BTreeMap,
@@ -19,8 +20,8 @@ use tokio::time::Instant;
 
 use crate::service::{Health, Instance, TTL_DEFAULT};
 
-/// After this many failures in a row, an instance is ejected: it gets calls only if no other is
-/// available.
+/// After this many failures in a row, an instance is ejected: it gets calls only if no other
+/// instance is available.
 const FAILURES_MAX: u32 = 3;
 /// An ejected instance gets one call at this interval, to test whether it has recovered.
 const EJECTION: Duration = Duration::from_secs(5);
@@ -94,12 +95,11 @@ struct Entry {
     instance: Instance,
     token: Token,
     target: Arc<Target>,
-    /// Set once the instance's claim has vanished: the time until which it is kept as a last
-    /// resort.
+    /// If the instance's claim has vanished, the instance is kept as a last resort until this time.
     kept_until: Option<Instant>,
 }
 
-/// The place of a target: its group, and its index there.
+/// Identifies a target by its group, and by its index within that group.
 #[derive(Clone, Copy)]
 pub(super) struct Choice(usize, usize);
 
@@ -107,8 +107,8 @@ pub(super) struct Balancer {
     zone: Option<String>,
     /// The instances, keyed by their claim's key.
     entries: BTreeMap<Bytes, Entry>,
-    /// The groups in order of preference: ready in this zone, ready elsewhere, and vanished without
-    /// draining.
+    /// The groups in order of preference: ready instances in this zone, ready instances in other
+    /// zones, and instances whose claims vanished without draining.
     groups: [Vec<Arc<Target>>; 3],
     next: [usize; 3],
 }
@@ -125,16 +125,16 @@ impl Balancer {
         let is_new = before.is_none();
         let target = before.filter(|target| *target.address == instance.address);
         let target = target.unwrap_or_else(|| Target::new(&instance.address));
-        // Forget vanished entries with this address. Otherwise they would keep the instance as a
-        // last resort after it drains.
+        // Forget vanished entries with this address. Otherwise the instance would remain a last
+        // resort even after it has drained.
         if is_new {
             self.entries.retain(|_, entry| entry.kept_until.is_none() || entry.instance.address != instance.address);
         }
         self.entries.insert(kv.key.clone(), Entry { instance, token: kv.create_revision, target, kept_until: None });
     }
 
-    /// Handles a vanished claim. A ready instance is kept for one more TTL, because it may only be
-    /// partitioned from the cluster.
+    /// Handles a vanished claim. A ready instance is kept for one more TTL, because the instance
+    /// may still work and just be cut off from the cluster.
     pub fn remove(&mut self, key: &[u8], now: Instant) {
         let Some(Entry { instance, kept_until, .. }) = self.entries.get_mut(key) else { return };
         let ttl = instance.ttl_ms.map_or(TTL_DEFAULT, |ms| Duration::from_millis(ms.into()));
@@ -148,8 +148,8 @@ impl Balancer {
         kvs.iter().for_each(|kv| self.put(kv));
     }
 
-    /// Rebuilds the groups, and drops expired entries. It runs only on a message from the cluster,
-    /// so nothing expires during an outage.
+    /// Rebuilds the groups, and drops expired entries. Called only when a message from the cluster
+    /// arrives, so nothing expires during an outage.
     pub fn regroup(&mut self, now: Instant) {
         self.entries.retain(|_, entry| entry.kept_until.is_none_or(|until| now < until));
         // If an address has several claims, use the newest one, and prefer live claims to vanished

@@ -1,4 +1,5 @@
-//! The circuit breaker of one process, which also obeys the fleet's verdict and the operator.
+//! The circuit breaker of one process. Besides counting local failures, it obeys the fleet's
+//! verdict and the operator's override.
 
 use std::time::Duration;
 
@@ -6,7 +7,8 @@ use tokio::time::Instant;
 
 use super::records::{Force, Verdict};
 
-/// The minimum number of recent calls before a process opens its breaker or votes.
+/// A process needs at least this many recent calls before it opens its breaker or votes on the
+/// fleet's breaker.
 const CALLS_MIN: u64 = 20;
 const WINDOW_SECONDS: usize = 10;
 const WINDOW: Duration = Duration::from_secs(WINDOW_SECONDS as u64);
@@ -16,13 +18,13 @@ const WINDOW: Duration = Duration::from_secs(WINDOW_SECONDS as u64);
 pub enum Breaker {
     /// Calls pass.
     Closed,
-    /// Too many calls of this process have failed.
+    /// Too many of the calls that this process made have failed.
     OpenHere,
-    /// Most callers have opened their breakers, so all have stopped.
+    /// Most callers have opened their breakers, so the whole fleet has stopped calling.
     OpenForFleet,
     /// An operator has stopped all calls.
     ForcedOpen,
-    /// An operator lets calls pass, however many fail.
+    /// An operator lets calls pass, no matter how many of them fail.
     ForcedClosed,
 }
 
@@ -38,14 +40,14 @@ pub(super) enum Probe {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Normal,
-    /// A test call that decides on this process's breaker.
+    /// A test call whose result decides whether this process's breaker closes.
     Trial,
-    /// A test call that decides on the fleet's breaker.
+    /// A test call whose result decides whether the fleet's breaker closes.
     Probe,
 }
 
-/// Permission for one call. Its result is ignored if the breaker's epoch has changed since it was
-/// issued.
+/// Permission for one call. The call's result is ignored if the breaker's epoch has changed since
+/// the ticket was issued.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ticket {
     kind: Kind,
@@ -69,7 +71,7 @@ pub(super) struct Circuit {
     /// Without a session this process takes no part in the fleet's probes, so it tests the service
     /// by itself.
     has_session: bool,
-    /// The last time at which this process had enough calls to vote.
+    /// When this process last had enough recent calls to be allowed to vote.
     busy_at: Option<Instant>,
     pub is_open_here: bool,
     pub verdict: Verdict,
@@ -109,8 +111,8 @@ impl Circuit {
         }
     }
 
-    /// Checks whether the breaker lets a call pass. If the limits admit it too, the caller must
-    /// call [`Self::begin`].
+    /// Checks whether the breaker lets a call pass. If the limits admit the call too, the caller
+    /// must call [`Self::begin`].
     pub fn ticket(&mut self, now: Instant) -> Option<Ticket> {
         let kind = match self.state() {
             Breaker::Closed | Breaker::ForcedClosed => Kind::Normal,
@@ -132,7 +134,7 @@ impl Circuit {
         }
     }
 
-    /// Counts the end of a call. `succeeded` is `None` if the caller dropped it.
+    /// Records the result of a call. `succeeded` is `None` if the caller cancelled the call.
     pub fn end(&mut self, ticket: Ticket, succeeded: Option<bool>, now: Instant) {
         if ticket.epoch != self.epoch {
             return;
@@ -166,12 +168,14 @@ impl Circuit {
         }
     }
 
-    /// Opens or closes the local breaker, clears the window of recent calls, and restarts the wait.
+    /// Opens or closes the local breaker, clears the window of recent calls, and restarts the
+    /// `open_for` timer.
     fn restart(&mut self, is_open_here: bool, now: Instant) {
         self.is_open_here = is_open_here;
         self.window = Default::default();
         self.retry_at = now + self.open_for;
-        // Keep counting this process as a caller, although an open breaker blocks its calls.
+        // Keep counting this process as an active caller, even while an open breaker blocks its
+        // calls.
         self.busy_at = self.busy_at.map(|_| now);
         self.end_probe();
     }
@@ -218,7 +222,7 @@ mod tests {
 
     const WAIT: Duration = Duration::from_secs(5);
 
-    /// Makes calls, and counts those that pass.
+    /// Makes calls, and counts the calls that the breaker lets through.
     fn call(circuit: &mut Circuit, calls: usize, succeed: bool, now: Instant) -> usize {
         let one = |_| {
             let ticket = circuit.ticket(now)?;

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// A token bucket that starts empty and holds one second's calls.
+/// A token bucket that starts empty and holds at most one second's worth of tokens.
 pub(super) struct Bucket {
     per_second: f64,
     tokens: f64,
     filled: Instant,
-    /// The calls that have passed since the last review of the rate's parts.
+    /// The number of calls admitted since this process last reviewed how many parts of the rate it
+    /// needs.
     pub taken: u64,
     /// Whether a call has found the bucket empty since the last rebalancing.
     pub was_short: bool,
@@ -41,7 +42,8 @@ impl Bucket {
     }
 
     /// Changes the rate. A higher rate adds no tokens, and a lower rate removes tokens in
-    /// proportion. Otherwise the fleet's buckets together could hold more than one second's calls.
+    /// proportion. Otherwise the fleet's buckets together could hold more than one second's worth
+    /// of tokens.
     pub fn set_rate(&mut self, per_second: f64, now: Instant) {
         self.fill(now);
         let before = std::mem::replace(&mut self.per_second, per_second);
@@ -54,10 +56,11 @@ impl Bucket {
 }
 
 const CALLS_PER_RETRY: u32 = 10;
-/// A new process starts with the retry budget of this many calls, so that it can get past dead
-/// instances at once.
+/// A new process starts with the retry budget that this many calls would earn, so that even its
+/// first calls can be retried if they hit dead instances.
 const ADVANCE_CALLS: u32 = 100;
-/// Caps the saved budget. Otherwise a long healthy period would allow a storm of retries.
+/// The retry budget can't exceed what this many calls earn. Otherwise a long healthy period would
+/// allow a storm of retries.
 const SAVED_CALLS_MAX: u32 = 1000;
 
 /// Keeps retries to a tenth of all calls.

@@ -1,15 +1,16 @@
-//! Calls to a service: balanced, with a circuit breaker and limits that a whole fleet shares.
+//! Calls a service with load balancing, and with a circuit breaker and limits that the whole fleet
+//! shares.
 //!
-//! A call decides by this process's `state` alone, under one mutex; only `at_once` asks the
-//! cluster. A `background` task keeps that state current.
+//! Whether a call is admitted depends only on this process's `state`, which one mutex protects. The
+//! `background` task keeps that state up to date. The exception is the `at_once` limit, for which
+//! each call asks the cluster.
 //!
-//! | local, without I/O | its part in the cluster |
-//! |---|---|
-//! | `balancer` picks an instance | the claims on `NAME~service` |
-//! | `breaker` counts failures | `votes` opens and closes the fleet's breaker |
-//! | `buckets` count calls and retries | `rate` claims and releases parts of the rate |
-//!
-//! `admission` takes a call through all of them, and `records` reads `NAME~calls/`.
+//! - `balancer` picks one of the instances that are registered as claims on `NAME~service`.
+//! - `breaker` counts this process's failures, and `votes` opens and closes the fleet's breaker.
+//! - `buckets` limits this process's calls and retries, and `rate` claims and releases parts of the
+//!   fleet's rate.
+//! - `admission` checks each call against the balancer, the breaker and the buckets.
+//! - `records` reads the keys under `NAME~calls/`.
 
 mod admission;
 mod background;
@@ -41,9 +42,10 @@ use crate::{
     names::check_name,
 };
 
-/// Maximum number of attempts of a retried call: the first instance and two others.
+/// Maximum number of attempts for one call: the first attempt, and retries on two other instances.
 const ATTEMPTS_MAX: usize = 3;
-/// Maximum length of an override's reason, which every caller's watch receives.
+/// Maximum length of the reason for an override. There is a limit because the reason is sent to
+/// every calling process.
 const REASON_BYTES_MAX: usize = 1024;
 
 /// The settings of an [`Upstream`], from [`Upstream::to`].
@@ -68,7 +70,7 @@ impl UpstreamBuilder {
     }
 
     /// Opens the breaker when this fraction (above 0, at most 1) of the calls in the last 10 s has
-    /// failed, and there were at least 20.
+    /// failed, provided that there were at least 20 calls.
     pub fn breaker(mut self, failure_ratio: f64) -> Self {
         self.settings.failure_ratio = Some(failure_ratio);
         self
@@ -81,27 +83,31 @@ impl UpstreamBuilder {
     }
 
     /// Limits the concurrent calls of the whole fleet. Each call then costs two writes. If
-    /// processes disagree, the limit of the most recently started one applies to all.
+    /// processes set different limits, the most recently started process sets the limit for the
+    /// whole fleet.
     pub fn at_once(mut self, calls: u32) -> Self {
         self.settings.at_once = Some(calls);
         self
     }
 
-    /// Limits the calls of the whole fleet to this rate, plus a burst of one second's calls.
+    /// Limits the calls of the whole fleet to this rate, plus a burst of one second's worth of
+    /// calls.
     pub fn per_second(mut self, calls: u32) -> Self {
         self.settings.per_second = Some(calls);
         self
     }
 
-    /// Sets the rate of this process while it has no session. Without it,
-    /// [`per_second`](Self::per_second) lets no call pass then.
+    /// Sets the rate that this process may use while it has no session with the cluster. Without
+    /// this setting, a process with a [`per_second`](Self::per_second) limit makes no calls during
+    /// that time.
     pub fn local_per_second(mut self, calls: u32) -> Self {
         self.settings.local_per_second = Some(calls);
         self
     }
 
-    /// Sets how long a call waits for the limits before it fails with [`CallError::Full`]. The
-    /// default is 1 s, plus the time between two calls at the fleet's rate.
+    /// Sets how long a call waits for room under the limits before it fails with
+    /// [`CallError::Full`]. The default is 1 s, plus the time between two calls at the fleet's
+    /// rate.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.settings.wait = Some(wait);
         self
@@ -121,8 +127,8 @@ impl UpstreamBuilder {
         self.settings.check()
     }
 
-    /// Starts following the cluster in the background. [`Upstream::ready`] and each call report
-    /// invalid settings.
+    /// Starts following the cluster in the background. Invalid settings are reported later, by
+    /// [`Upstream::ready`] and by each call.
     pub fn start(self) -> Upstream {
         let shared = Arc::new(Shared::new(self.client, self.settings));
         let (stop, stopped) = watch::channel(());
@@ -133,8 +139,8 @@ impl UpstreamBuilder {
     }
 }
 
-/// A service that this process calls. Clones share everything, and dropping the last one returns
-/// the process's share of the limits.
+/// A service that this process calls. Clones share all state. Dropping the last clone releases the
+/// process's share of the limits.
 #[derive(Clone)]
 pub struct Upstream {
     shared: Arc<Shared>,
@@ -148,13 +154,14 @@ impl fmt::Debug for Upstream {
 }
 
 impl Upstream {
-    /// Describes calls to the service `name`. Processes that use the same name share the breaker
-    /// and the limits.
+    /// Returns a builder for calling the service `name`. Processes that use the same name share the
+    /// breaker and the limits.
     pub fn to(client: &Client, name: impl Into<String>) -> UpstreamBuilder {
         UpstreamBuilder { client: client.clone(), settings: Settings::new(name.into()) }
     }
 
-    /// Waits for the cluster's first answers. Calls do that by themselves; use this to fail early.
+    /// Waits for the cluster's first answers. Calls wait for those answers anyway, so use this
+    /// method only to fail early.
     ///
     /// # Errors
     /// Invalid settings, a refusal such as a missing permission, or a cluster that has never
@@ -178,7 +185,8 @@ impl Upstream {
     }
 
     /// Like [`call`](Self::call), but tries up to two other instances after a failure. Use it only
-    /// for idempotent calls. Retries are at most a tenth of all calls, counted from the 100th on.
+    /// for idempotent calls. After the first 100 calls, retries are limited to a tenth of all
+    /// calls.
     ///
     /// # Errors
     /// See [`CallError`]. If no retry is possible, the error is that of the last attempt.
@@ -200,10 +208,12 @@ impl Upstream {
     }
 
     /// Admits a call that doesn't fit into one future, such as a streamed response. For a retry,
-    /// pass the addresses that have failed; it then counts against the budget of retries.
+    /// pass the addresses that have failed as `tried`; the call then counts against the retry
+    /// budget.
     ///
     /// # Errors
-    /// See [`CallError`]. A third retry, or one beyond the budget, is [`CallError::Full`].
+    /// See [`CallError`]. A third retry, or a retry beyond the budget, fails with
+    /// [`CallError::Full`].
     pub async fn admit(&self, tried: &[Address]) -> Result<Permit, CallError> {
         if tried.len() >= ATTEMPTS_MAX {
             return Err(CallError::Full);
@@ -211,7 +221,8 @@ impl Upstream {
         admission::admit(&self.shared, tried).await
     }
 
-    /// Lists the ready instances, or those kept as a last resort if none is ready.
+    /// Lists the ready instances. If no instance is ready, lists the instances that are kept as a
+    /// last resort.
     pub fn addresses(&self) -> Vec<Address> {
         self.shared.state.lock().balancer.addresses()
     }
@@ -222,15 +233,16 @@ impl Upstream {
     }
 
     /// Returns the time since the cluster last confirmed the upstream's state, if that is more than
-    /// 3 s. After the first call of this method, the upstream also reads once a second to notice a
-    /// lost quorum.
+    /// 3 s. After the first call of this method, the upstream also sends a read to the cluster once
+    /// a second, to detect a lost quorum.
     pub fn behind(&self) -> Option<Duration> {
         self.shared.wants_contact.notify_one();
         let unconfirmed = Some(self.shared.contact.silence()).filter(|silence| *silence > SILENCE_MAX);
         self.shared.state.lock().behind().max(unconfirmed)
     }
 
-    /// Stops this upstream and its clones, and waits up to 3 s to return its share of the limits.
+    /// Stops this upstream and its clones, and waits up to 3 s for this process's share of the
+    /// limits to be released.
     pub async fn close(self) {
         let _ = self.stop.send(());
         self.stop.closed().await;

@@ -1,11 +1,11 @@
-//! Manages this process's parts of the fleet's rate. Each part is a claim on a semaphore with 100
-//! permits.
+//! Claims and releases this process's parts of the fleet's rate. The rate is divided into up to 100
+//! equal parts, and each part is a claim on a semaphore with 100 permits.
 //!
-//! A rate below 100 calls a second has only one part per call, and only that many of the oldest
-//! claims count. So each part is worth at least one whole call a second.
+//! A rate of N calls a second, with N below 100, has only N parts, so that each part is worth at
+//! least one call a second. Only the N oldest claims then count as parts.
 //!
-//! Invariant: the bucket's rate is lowered before a claim is released, and raised only after the
-//! watch shows the claim among those that count. A claim never moves back in the queue.
+//! Invariant: a process lowers its token bucket's rate before it releases a claim. It raises the
+//! rate only after the watch shows that a new claim counts. A claim never moves back in the queue.
 
 use std::{collections::BTreeMap, future::poll_fn, task::Poll, time::Duration};
 
@@ -22,7 +22,8 @@ use crate::service::RETRY_PAUSE;
 const PARTS_MAX: u32 = 100;
 /// How often a process compares its parts with its actual call rate.
 const REVIEW: Duration = Duration::from_secs(2);
-/// With more processes than parts, each keeps a part this long and then queues again.
+/// If there are more processes than parts, each process keeps its part for this long, and then
+/// queues again.
 const TURN: Duration = Duration::from_secs(3);
 
 struct Keeper<'a> {
@@ -36,18 +37,19 @@ struct Keeper<'a> {
     wanted: usize,
     short_at: Instant,
     reviewed_at: Instant,
-    /// Since when this process has held a part that counts, if it does.
+    /// Since when this process has held a claim that counts as a part. `None` if it holds no such
+    /// claim.
     holding_since: Option<Instant>,
 }
 
 /// The claims on the semaphore, as the watch shows them.
 struct Queue {
-    /// The number of parts that count. During a deployment that changes the rate, the lower rate
-    /// applies.
+    /// The number of parts, and so the number of claims that count. During a deployment that
+    /// changes the rate, the lower rate applies.
     parts: usize,
-    /// The tokens of the claims that count, in order.
+    /// The fencing tokens of the claims that count as parts, in order.
     counting: Vec<Token>,
-    /// The number of claims of each other process, including waiting ones.
+    /// For each other process, its number of claims, including claims that are still waiting.
     others: Vec<usize>,
     has_own_claim: bool,
 }
@@ -163,7 +165,8 @@ impl Keeper<'_> {
         }
     }
 
-    /// Gives up unused parts if all are taken, so that one busy process can have most of the rate.
+    /// Gives up unused parts if no part is free, so that one busy process can have most of the
+    /// rate.
     fn review(&mut self, queue: &Queue) {
         let taken = std::mem::take(&mut self.shared.state.lock().bucket.taken);
         let used = taken as f64 / self.reviewed_at.elapsed().as_secs_f64() / self.rate_of(1);
@@ -179,8 +182,8 @@ impl Keeper<'_> {
     }
 }
 
-/// The most parts that a process may claim, by max-min fairness: processes that want few parts keep
-/// them, and the rest is split evenly.
+/// The most parts that a process may claim, by max-min fairness: processes that want only a few
+/// parts get what they want, and the remaining parts are split evenly.
 fn fair_share(parts: usize, others: &[usize]) -> usize {
     let fits = |share: &usize| share + others.iter().map(|claims| claims.min(share)).sum::<usize>() <= parts;
     (1..=parts).take_while(fits).last().unwrap_or(1)

@@ -20,7 +20,7 @@ pub(super) const VERDICT: &str = "verdict";
 pub enum Force {
     /// No call passes.
     Open,
-    /// Calls pass however many fail. The limits still apply.
+    /// Calls pass no matter how many of them fail. The limits still apply.
     Closed,
     /// There is no override.
     #[default]
@@ -37,15 +37,15 @@ pub struct UpstreamStatus {
     pub reason: String,
     /// Whether the callers have opened the fleet's breaker.
     pub is_open: bool,
-    /// Processes with enough recent calls to vote.
+    /// The number of processes that have made enough recent calls to vote.
     pub callers: usize,
-    /// Processes that vote to open the breaker.
+    /// The number of processes that vote to open the breaker.
     pub votes: usize,
     /// The limit on concurrent calls, if a process has set one.
     pub at_once: Option<u32>,
-    /// Calls that hold one of those slots.
+    /// The number of calls that hold an `at_once` slot.
     pub in_flight: u64,
-    /// The lowest rate of the live processes that have one.
+    /// The lowest rate limit that any live process has set.
     pub per_second: Option<u32>,
 }
 
@@ -61,7 +61,8 @@ struct Part {
     per_second: u32,
 }
 
-/// The fleet's last decision. Its revision is 0 before the first one.
+/// The fleet's last decision to open or close its breaker. The revision is 0 before the first
+/// decision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub is_open: bool,
@@ -76,13 +77,14 @@ pub(super) fn forced_record(state: Force, reason: &str) -> Option<Vec<u8>> {
     serde_json::to_vec(&Switch { state, reason: reason.to_owned() }).ok().filter(|_| state != Force::Auto)
 }
 
-/// Encodes a verdict. Both values have the same size, so that a full state can't keep a breaker
-/// from closing.
+/// Encodes a verdict. The open and the closed record have the same size, so that the breaker can
+/// close even while the cluster's state is full.
 pub(super) fn verdict_record(is_open: bool) -> &'static str {
     if is_open { r#"{ "state":"open" }"# } else { r#"{"state":"closed"}"# }
 }
 
-/// A vote names the verdict that it wants to replace, so that it can't count against a later one.
+/// Encodes a vote. The vote names the verdict that it aims to replace, so that it isn't counted
+/// against a later verdict.
 pub(super) fn vote_record(verdict: Revision) -> String {
     format!(r#"{{"verdict":{verdict}}}"#)
 }
@@ -137,7 +139,7 @@ impl Records {
         Verdict { is_open: switch.state == Force::Open, revision }
     }
 
-    /// Counts the votes against this verdict, and the callers.
+    /// Returns the number of votes against this verdict, and the number of calling processes.
     fn tally(&self, verdict: Revision) -> (usize, usize) {
         let vote = vote_record(verdict);
         let votes: BTreeSet<_> = self.claims(OPEN).filter(|kv| kv.value == vote).map(|kv| kv.session).collect();

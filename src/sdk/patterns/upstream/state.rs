@@ -25,13 +25,14 @@ use crate::{
 /// The largest `at_once`. A session holds at most 10 000 claims, and each call in flight or waiting
 /// needs one.
 const AT_ONCE_MAX: u32 = 8192;
-/// Maximum number of one process's calls that wait for a slot. Each costs two writes, even if it
-/// gives up.
+/// Maximum number of calls in one process that may wait for a slot. Each waiting call costs two
+/// writes, even if it gives up.
 const SLOT_WAITERS_MAX: usize = 256;
-/// The longest wait. A longer one is surely a mistake, and could overflow the clock.
+/// The largest allowed `wait` setting. A longer wait is surely a mistake, and could overflow a
+/// deadline.
 const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// After this much silence the state counts as stale. Watches normally report progress every
-/// second.
+/// The local state counts as stale after this long without a message from the cluster. Watches
+/// normally report progress every second.
 pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default)]
@@ -102,7 +103,8 @@ pub(super) enum Source {
 pub(super) struct State {
     pub balancer: Balancer,
     pub circuit: Circuit,
-    /// The token bucket that this process's parts of the fleet's rate fill.
+    /// The token bucket for the fleet's rate. It fills in proportion to the parts that this process
+    /// holds.
     pub bucket: Bucket,
     /// The token bucket that is used while there is no session.
     pub local_bucket: Bucket,
@@ -110,7 +112,7 @@ pub(super) struct State {
     pub session: Option<Session>,
     /// The reason why the cluster refuses this process's session or claims.
     pub refusal: Option<Error>,
-    /// For each [`Source`], `None` until its first answer.
+    /// The startup result of each [`Source`]. `None` until that source has answered.
     pub startup: [Option<Result<()>>; 3],
     /// For each watched [`Source`], the time of its last message.
     pub heard: [Option<Instant>; 2],
@@ -133,19 +135,19 @@ pub(super) struct Shared {
     pub client: Client,
     pub settings: Settings,
     pub state: Mutex<State>,
-    /// Lock order: never lock this while holding `state`.
+    /// Lock order: never lock this mutex while holding `state`.
     pub records: Mutex<Records>,
     /// Wakes calls that wait for startup or for the rate limit.
     pub changed: Notify,
-    /// Wakes the keeper of the rate's parts.
+    /// Wakes the task that claims and releases parts of the rate.
     pub parts_changed: Notify,
-    /// Calls that wait for the rate queue up here, so that they pass in order.
+    /// The queue for calls that wait for the rate limit, so that they are admitted in order.
     pub rate_queue: Semaphore,
-    /// Bounds this process's claims on `slots`.
+    /// Limits how many claims this process makes on the `slots` semaphore.
     pub slot_claims: Arc<Semaphore>,
     pub contact: Contact,
-    /// Starts the quorum checks of `contact`. They run only on demand, because most programs never
-    /// need them.
+    /// Starts the quorum checks of `contact`. The checks run only on demand, because most programs
+    /// never need them.
     pub wants_contact: Notify,
 }
 
@@ -200,7 +202,8 @@ impl Shared {
         }
     }
 
-    /// Records a source's startup result. After its first success, its errors no longer fail calls.
+    /// Records a source's startup result. Once a source has succeeded, its later errors don't make
+    /// calls fail.
     pub fn answered(&self, source: Source, answer: ringfence_client::Result<()>) {
         let works_alone = self.settings.addresses.is_some() && self.settings.local_per_second.is_some();
         let answer = answer.or_else(|error| if works_alone && !is_permanent(&error) { Ok(()) } else { Err(error) });
@@ -224,8 +227,9 @@ impl Shared {
         records.claims(lock).filter(|kv| kv.session == Some(session.id())).map(|kv| kv.create_revision).collect()
     }
 
-    /// Releases claims that no guard holds. A request that arrives after its withdrawal leaves such
-    /// a claim, which would block others for as long as the session lives.
+    /// Releases claims that no guard holds. Such a claim is left behind when a delayed lock request
+    /// reaches the cluster after the request was withdrawn. The claim would block other callers for
+    /// as long as the session lives.
     pub fn release_strays(&self, lock: &str, session: &Session, tokens: impl IntoIterator<Item = Token>) {
         for token in tokens {
             let (locks, name, session) = (self.client.locks(), self.key(lock), session.id());
@@ -234,8 +238,8 @@ impl Shared {
     }
 }
 
-/// The period of a session's housekeeping. It varies from 90 to 110 ms by session, so that
-/// processes don't act in lockstep.
+/// The interval between runs of a session's housekeeping. Each session gets a value from 90 to 110
+/// ms, so that processes don't act in lockstep.
 pub(super) fn tick(session: &Session) -> Duration {
     Duration::from_millis(90 + crate::task::hash(session.id(), 0) % 21)
 }

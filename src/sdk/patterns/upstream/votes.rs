@@ -1,4 +1,5 @@
-//! Opens the fleet's breaker by a vote of the callers, and closes it after one good probe.
+//! Opens the fleet's breaker by a vote of the callers, and closes the breaker after one successful
+//! test call (a probe).
 
 use std::time::Duration;
 
@@ -12,9 +13,10 @@ use super::{
 };
 use crate::service::RETRY_PAUSE;
 
-/// The holder of the lock `probe` releases it if it has no call to test with in this time.
+/// The holder of the `probe` lock releases the lock if the application makes no call within this
+/// time that could serve as the test.
 const OFFER_TIME_MAX: Duration = Duration::from_secs(5);
-/// The holder of the lock `probe` also releases it if its test call takes this long.
+/// The holder of the `probe` lock also releases the lock if the test call takes this long.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(30);
 /// An extra delay for idle processes and for the last prober, so that other processes probe first.
 const HANDICAP: Duration = Duration::from_millis(500);
@@ -26,12 +28,13 @@ struct Voter<'a> {
     vote: Option<LockGuard>,
     /// When the lock `probe` was last seen held.
     probed_at: Instant,
-    /// The revision of the last verdict that this process wrote. It lets another process probe
-    /// next, because its own network may be why its probe failed.
+    /// The revision of the last verdict that this process wrote. After its own verdict, a process
+    /// lets another process probe first, because its probe may have failed due to a local network
+    /// problem.
     own_verdict: Revision,
 }
 
-/// Takes part in the fleet's breaker until the future is dropped.
+/// Votes on the fleet's breaker, and takes turns at probing, until the future is dropped.
 pub(super) async fn take_part(shared: &Shared, session: &Session) {
     let mut voter = Voter { shared, session, calling: None, vote: None, probed_at: Instant::now(), own_verdict: 0 };
     loop {
@@ -83,8 +86,8 @@ impl Voter<'_> {
         } else if !shared.records.lock().has_majority_against(verdict.revision) {
             return Ok(());
         }
-        // Count the votes in a linearizable read after claiming, so that the last process to vote
-        // sees all of them.
+        // After claiming this vote, count the votes with a linearizable read, so that the last
+        // process to vote sees every vote.
         let claims = shared.client.kv().get_with(GetOptions::range(shared.key(CALLING), shared.key(PROBE))).await?;
         let mut records = Records::new(&shared.settings.name);
         records.extend(claims.kvs);
@@ -94,7 +97,8 @@ impl Voter<'_> {
         Ok(())
     }
 
-    /// Writes a verdict, unless another process has replaced the one of revision `replaces`.
+    /// Writes a verdict, unless another process has already replaced the verdict with the revision
+    /// `replaces`.
     async fn decide(&mut self, txn: Txn, replaces: Revision, is_open: bool) -> Result<()> {
         let key = self.shared.key(VERDICT);
         let txn = txn.when(Compare::mod_revision(&key).equals(replaces)).then(Op::put(&key, verdict_record(is_open)));
@@ -144,7 +148,8 @@ impl Voter<'_> {
         guard.release().await
     }
 
-    /// Lets one call through, and returns whether it succeeded.
+    /// Lets one call through, and returns whether the call succeeded. Returns `None` if no call
+    /// came or finished in time.
     async fn offer(&self) -> Option<bool> {
         let began = Instant::now();
         self.shared.state.lock().circuit.probe = Probe::Offered;

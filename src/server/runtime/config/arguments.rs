@@ -1,5 +1,5 @@
 //! The arguments that the server and `ringfenced restore` share: `--config`, and a flag for each
-//! key.
+//! configuration key.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ pub fn config_arg() -> Arg {
         .help("The configuration, a TOML file; - is standard input")
 }
 
-/// Adds a flag for each key.
+/// Adds a flag for each configuration key.
 pub fn with_keys(command: Command) -> Command {
     KEYS.iter().fold(command, |command, key| {
         let arg = Arg::new(key.name)

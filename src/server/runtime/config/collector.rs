@@ -10,7 +10,7 @@ const PORT: u16 = 4317;
 /// omit the scheme and the port.
 ///
 /// # Errors
-/// A message that continues after the setting's name, such as `is "x"; it must be …`.
+/// A message for the caller to append to the setting's name, such as `is "x"; it must be …`.
 pub fn endpoint(text: &str) -> Result<String, String> {
     let text = text.trim();
     let (scheme, host) = text.split_once("://").unwrap_or(("http", text));
@@ -29,7 +29,7 @@ pub fn endpoint(text: &str) -> Result<String, String> {
     Ok(format!("{scheme}://{host}"))
 }
 
-/// In each pair, the variable for traces overrides the general one.
+/// In each pair, the variable for traces overrides the variable for all kinds of telemetry.
 const ENDPOINTS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", "OTEL_EXPORTER_OTLP_ENDPOINT"];
 const PROTOCOLS: [&str; 2] = ["OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"];
 const DISABLED: &str = "OTEL_SDK_DISABLED";
@@ -46,7 +46,8 @@ pub struct Choice {
     pub ignored: Vec<String>,
 }
 
-/// The first of these variables that is set. OpenTelemetry treats an empty one as unset.
+/// Returns the name and value of the first of these variables that is set. An empty variable counts
+/// as unset, as OpenTelemetry specifies.
 fn given(variable: impl Fn(&str) -> Option<String>, names: &[&'static str]) -> Option<(&'static str, String)> {
     names.iter().find_map(|name| {
         let value = variable(name)?.trim().to_owned();
@@ -54,7 +55,7 @@ fn given(variable: impl Fn(&str) -> Option<String>, names: &[&'static str]) -> O
     })
 }
 
-/// Decides where traces go, by the configuration's endpoint and by the environment.
+/// Decides where traces go, based on the configured endpoint and the environment.
 ///
 /// # Errors
 /// The reason why the requested traces can't be sent.
@@ -107,8 +108,8 @@ pub fn choose(configured: Option<&str>, variable: impl Fn(&str) -> Option<String
     Ok(Choice { endpoint: Some(endpoint), ignored })
 }
 
-/// Returns the resource attributes: `defaults`, then the environment's; later ones override earlier
-/// ones. An invalid variable is ignored, and returned as a warning.
+/// Returns the resource attributes: `defaults`, overridden by the attributes from the environment.
+/// An invalid variable is ignored, and returned as a warning.
 pub fn resource(
     defaults: &[(&str, &str)],
     variable: impl Fn(&str) -> Option<String>,
@@ -125,7 +126,7 @@ pub fn resource(
     (resource, ignored)
 }
 
-/// Parses comma-separated `key=value` pairs. Commas and equals signs within them are
+/// Parses comma-separated `key=value` pairs. Commas and equals signs within a key or value are
 /// percent-encoded.
 fn attributes(text: &str) -> Option<Vec<(String, String)>> {
     let pairs = text.split(',').map(str::trim).filter(|pair| !pair.is_empty());
@@ -231,11 +232,11 @@ mod tests {
             let why = chosen(None, &[AT, variable]).unwrap_err();
             assert!(why.starts_with(variable.0) && why.contains(word), "{why}");
         }
-        // The protocol for traces overrides the general one.
+        // The protocol variable for traces overrides the general protocol variable.
         let of_traces = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "grpc");
         assert!(chosen(None, &[AT, protocol("http/protobuf"), of_traces]).is_ok());
-        // Both variables apply only to the environment's endpoint; a configured one always uses
-        // gRPC.
+        // These two variables apply only to an endpoint from the environment. An endpoint from the
+        // configuration always uses gRPC.
         let others = [protocol("http/protobuf"), ("OTEL_TRACES_EXPORTER", "zipkin")];
         assert_eq!(chosen(Some("http://own:1"), &others).unwrap().endpoint.as_deref(), Some("http://own:1"));
         assert_eq!(chosen(None, &[protocol("http/protobuf")]), Ok(Choice::default()));

@@ -1,7 +1,7 @@
 //! The temporary data directory of `--dev`, which is removed when the server exits.
 //!
-//! A killed process can't remove its directory. So each directory holds a file that its process
-//! keeps locked, and the next `--dev` server removes the directories whose file is unlocked.
+//! A killed process can't remove its directory. So each server keeps a file in its directory
+//! locked, and the next `--dev` server removes every directory whose file is unlocked.
 
 use std::{
     fs::{self, File},
@@ -11,13 +11,13 @@ use std::{
 
 /// The prefix of the directories' names.
 const PREFIX: &str = "ringfence-dev-";
-/// The prefix of a new directory until its lock is held. It keeps another starting server from
-/// removing the directory as abandoned.
+/// The prefix that a new directory has until its owner file is locked. The different prefix keeps
+/// another starting server from removing the directory as abandoned.
 const UNLOCKED: &str = "ringfence-new-";
-/// The file that is locked.
+/// The name of the file that the directory's owner keeps locked.
 const OWNER: &str = "owner";
 
-/// This process's temporary directory. Dropping it removes the directory.
+/// This process's temporary directory. Dropping this value removes the directory.
 #[derive(Debug)]
 pub struct DevData {
     path: PathBuf,
@@ -31,7 +31,8 @@ pub fn is_temporary(path: &Path) -> bool {
 }
 
 impl DevData {
-    /// Creates a directory in `parent`, and removes those of dead processes.
+    /// Creates a directory in `parent`, and removes the directories that dead processes have left
+    /// there.
     ///
     /// # Errors
     /// If the directory can't be created. Failed removals are ignored.
@@ -69,8 +70,9 @@ fn sweep(parent: &Path) {
         if !directory || !entry.file_name().to_string_lossy().starts_with(PREFIX) {
             continue;
         }
-        // Another user's file can't be opened, and a live server's can't be locked. Hold the lock
-        // during the removal, so that two starting servers don't both remove the directory.
+        // This skips other users' directories, whose owner file can't be opened, and running
+        // servers' directories, whose owner file can't be locked. Hold the lock during the removal,
+        // so that two starting servers don't both remove the directory.
         let Ok(owner) = File::open(entry.path().join(OWNER)) else { continue };
         if owner.try_lock().is_ok() {
             let _ = fs::remove_dir_all(entry.path());

@@ -30,7 +30,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// Gathers problems, so that one start reports all of them.
+/// Gathers problems, so that the user sees all of them at once.
 #[derive(Default)]
 pub struct Problems {
     found: Vec<String>,
@@ -55,7 +55,7 @@ impl Problems {
     /// Converts the problems to a result.
     ///
     /// # Errors
-    /// All noted problems, if there are any.
+    /// All recorded problems, if there are any.
     pub fn into_result(self) -> Result<(), ConfigError> {
         if self.found.is_empty() { Ok(()) } else { Err(ConfigError { problems: self.found }) }
     }

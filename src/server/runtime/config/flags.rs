@@ -79,7 +79,7 @@ pub struct Loaded {
     pub values: Values,
     /// Temporary data, deleted on drop.
     pub temporary: Option<DevData>,
-    /// The keys that were given with port 0, each with the address that it got.
+    /// The keys that were given with port 0, each with the address that was chosen for it.
     pub chosen: Vec<(&'static str, SocketAddr)>,
 }
 
@@ -135,7 +135,7 @@ fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Makes a `--dev` member the only founder of its cluster, with the addresses it was given.
+/// Makes a `--dev` member the only founder of its cluster, using the member's configured addresses.
 fn found_alone(values: &mut Values) {
     let word = |key: &str| match values.get(key) {
         Some((Value::Word(word), _)) => word.clone(),

@@ -13,13 +13,14 @@ use super::{
     source::{Value, Values},
 };
 
-/// The timeout for connecting to our own listener. That is instant, unless a firewall drops it.
+/// The timeout for connecting to our own listener. The connection is instant, unless a firewall
+/// drops the packets.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Gives each listening address with port 0 a free port, and returns those keys and addresses.
 ///
-/// If `members` is set, it already fixes this member's client and peer ports. `client_listen` and
-/// `peer_listen` then keep port 0, which validation refuses later.
+/// If `members` is set, that list already determines this member's client and peer ports.
+/// `client_listen` and `peer_listen` then keep port 0, which validation refuses later.
 pub fn choose(values: &mut Values) -> Result<Vec<(&'static str, SocketAddr)>, ConfigError> {
     let has_members = values.get("members").is_some();
     let is_fixed = |key: &str| has_members && ["client_listen", "peer_listen"].contains(&key);
@@ -36,10 +37,11 @@ pub fn choose(values: &mut Values) -> Result<Vec<(&'static str, SocketAddr)>, Co
     Ok(chosen)
 }
 
-/// Finds a free port at this address, and keeps the system from choosing it again for a minute.
+/// Finds a free port at this address, and keeps the system from choosing that port again for a
+/// minute.
 ///
-/// It connects to the port and closes the listener's side first, which leaves the port in
-/// `TIME_WAIT`. The system then gives the port only to a listener that asks for it by number.
+/// This function connects to the port and closes the listener's side first, which leaves the port
+/// in `TIME_WAIT`. The system then gives the port only to a listener that asks for it by number.
 pub fn reserve(address: SocketAddr) -> io::Result<SocketAddr> {
     let listener = TcpListener::bind(address)?;
     let address = listener.local_addr()?;

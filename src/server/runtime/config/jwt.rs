@@ -8,7 +8,7 @@ use ringfence_service::identity::{self, JwtError};
 
 use super::read::Reader;
 
-/// Reads the `jwt_` settings. The key file, the issuer and the audience must come together.
+/// Reads the `jwt_` settings. The key file, the issuer and the audience must be set together.
 pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
     const NEEDED: [&str; 3] = ["jwt_keys", "jwt_issuer", "jwt_audience"];
     let is_given = |reader: &Reader<'_>, key| reader.values.get(key).is_some();
@@ -28,7 +28,7 @@ pub fn read(reader: &mut Reader<'_>) -> Option<JwtSettings> {
     Some(JwtSettings { keys: keys?, issuer: issuer?, audience: audience?, algorithms })
 }
 
-/// Checks the key file and the algorithms, and notes their problems.
+/// Checks the key file and the algorithms, and records any problems.
 #[cfg(not(madsim))]
 pub fn check(jwt: Option<&JwtSettings>, reader: &mut Reader<'_>) {
     match jwt.map(identity::check) {

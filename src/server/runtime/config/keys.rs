@@ -1,5 +1,5 @@
 //! The table of configuration keys. It defines the file's keys, the flags, the environment
-//! variables and the help, and a test checks the documentation against it.
+//! variables and the help, and a test checks the documentation against the table.
 
 /// A key of the configuration.
 #[derive(Debug)]
@@ -11,7 +11,8 @@ pub struct Key {
     pub form: &'static str,
     /// The key's help text, in one sentence.
     pub help: &'static str,
-    /// The name in earlier releases, which still works in the file, as a flag and as a variable.
+    /// The key's name in earlier releases. The old name still works in the file, as a flag and as
+    /// an environment variable.
     pub old_name: Option<&'static str>,
 }
 
@@ -167,7 +168,8 @@ pub fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name || key.old_name == Some(name))
 }
 
-/// Returns the variable that `name` misspells, if they differ only in case, `_`, `-` and `.`.
+/// If `name` differs from a known variable only in letter case, `_`, `-` and `.`, returns the
+/// variable's correct spelling.
 pub fn misspelt_variable(name: &str) -> Option<String> {
     let letters = |name: &str| name.replace(['_', '-', '.'], "").to_ascii_uppercase();
     let old = KEYS.iter().filter_map(Key::old).map(|key| key.variable());

@@ -1,11 +1,14 @@
 //! The configuration: builds validated [`Settings`] from a TOML file, the environment
-//! (`RINGFENCE_…`) and flags. Later sources override earlier ones.
+//! (`RINGFENCE_…`) and flags. Flags override the environment, which overrides the file.
+//! `docs/configuration.md` is the user's guide.
 //!
-//! [`keys`] lists the keys, and [`source`] collects their values. [`read`] checks each value, and
-//! [`settings`] checks them against each other. `tls` and `jwt` check the files that keys name, and
-//! [`collector`] the address for traces. [`flags`] defines the command line, and [`offline`] the
-//! commands that need no server. [`dev_data`] holds the data of `--dev`, and [`show`] prints
-//! settings as text. `docs/configuration.md` is the user's guide.
+//! - [`keys`] lists the keys, and [`source`] collects their values.
+//! - [`read`] checks each value, and [`settings`] checks the values against each other.
+//! - `tls` and `jwt` check the files that the configuration names.
+//! - [`collector`] checks the address that traces are sent to.
+//! - [`flags`] defines the command line, and [`offline`] defines the commands that need no server.
+//! - [`dev_data`] manages the temporary data directory of `--dev`.
+//! - [`show`] prints the settings as text.
 
 mod arguments;
 pub mod collector;

@@ -16,13 +16,15 @@ use super::{
     source::{Value, Values},
 };
 
-/// The minimum revision jump: about a minute at 20 000 changes a second. A smaller jump could
-/// repeat tokens that the old cluster gave out after the backup.
+/// The minimum number of revisions that a restore skips: about a minute's worth at 20 000 changes a
+/// second. With a smaller jump, the new cluster could repeat fencing tokens that the old cluster
+/// issued after the backup.
 pub const REVISION_JUMP_MIN: u64 = 1_000_000;
-/// The maximum revision jump. It leaves enough revisions for another restore.
+/// The maximum number of revisions that a restore skips. The limit leaves enough revisions for
+/// another restore.
 const REVISION_JUMP_MAX: u64 = 1 << 61;
 
-/// The hidden flag that tells the checking process where to copy the log.
+/// The hidden flag that tells the child process of `ringfenced check` where to copy the log.
 pub const COPIES: &str = "copies";
 
 const AFTER_RESTORE: &str = "\
@@ -64,7 +66,7 @@ Exit codes:
   2  the command line is wrong
   3  something is damaged, or the directory can't be checked: it is in use, or isn't a data directory";
 
-/// `ringfenced restore`.
+/// Defines the command `ringfenced restore`.
 pub fn restore() -> Command {
     let command = Command::new("restore")
         .about("Make the first member of a new cluster from a backup or a data directory")
@@ -88,7 +90,7 @@ pub fn restore() -> Command {
     with_keys(command)
 }
 
-/// `ringfenced check`.
+/// Defines the command `ringfenced check`.
 pub fn check() -> Command {
     Command::new("check")
         .about("Check a member's data directory for damage, without changing it")
@@ -129,8 +131,8 @@ fn json() -> Arg {
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
     let given = arguments::given(Values::default(), matches, variable)?;
     let mut values = Values::default();
-    // Skip the TLS keys. A restore opens no connections, and the files may be readable only by the
-    // running service, as systemd's credentials are.
+    // Skip the TLS keys. A restore opens no connections, and may be unable to read the TLS files:
+    // with systemd's credentials, only the running service can read them.
     for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
         if let Some((value, origin)) = given.get(key.name) {
             values.set(key.name, value.clone(), origin.clone());

@@ -1,4 +1,4 @@
-//! The place where a configuration value was given, for error messages and `--check-config`.
+//! Records where a configuration value was given, for error messages and `--check-config`.
 
 use std::fmt;
 

@@ -14,7 +14,8 @@ use super::{
     source::Values,
 };
 
-/// The default size of history: half an hour at a hundred small writes a second.
+/// The default size of the history of old key versions. It covers half an hour at a hundred small
+/// writes a second.
 const HISTORY_BYTES: u64 = 64 << 20;
 
 /// The default threshold for slow requests: about the length of an election, and longer than a
@@ -22,8 +23,8 @@ const HISTORY_BYTES: u64 = 64 << 20;
 const SLOW_REQUEST_MS: u64 = 1000;
 
 /// A lone founder with an empty disk waits for this many election timeouts before it founds a
-/// cluster. It may have led a larger cluster before it lost its disk, and the other members need
-/// time to elect a new leader and contact it.
+/// cluster. This member may have led a larger cluster before it lost its disk. In that case, the
+/// other members need time to elect a new leader, which then contacts this member.
 const FOUNDING_WAIT_ELECTIONS: u64 = 6;
 
 /// A server's complete configuration. `docs/configuration.md` describes the keys.
@@ -37,13 +38,14 @@ pub struct Settings {
     pub client_listen: SocketAddr,
     /// The client port's TLS files, if it uses TLS. Ignored in simulation.
     pub client_tls: Option<TlsFiles>,
-    /// The issuer whose tokens are accepted, besides the cluster's own. Ignored in simulation.
+    /// An external JWT issuer whose tokens are accepted in addition to the cluster's own tokens.
+    /// Ignored in simulation.
     pub jwt: Option<JwtSettings>,
     /// The address for health checks and metrics over HTTP.
     pub metrics_listen: Option<SocketAddr>,
     /// Host names that browsers may use for this member, in addition to the members' own names.
     pub http_names: Vec<String>,
-    /// Origins whose pages may use the HTTP API.
+    /// The origins whose web pages may use the HTTP API.
     pub http_origins: Vec<String>,
     /// The ports and options for ZooKeeper's clients.
     pub zookeeper: ringfence_zookeeper::Settings,
@@ -51,22 +53,25 @@ pub struct Settings {
     pub redis: ringfence_redis::Settings,
     /// Whether to wait to be added to a running cluster, instead of founding one.
     pub join: bool,
-    /// The founding members. The list is ignored, and may be empty, if `join` is set or the data
-    /// already belong to a cluster.
+    /// The founding members. The list is ignored, and may be empty, if `join` is set or the
+    /// member's data already belongs to a cluster.
     pub members: Vec<Member>,
     /// Maximum size of the history of old key versions, in bytes.
     pub history_bytes: u64,
-    /// Maximum memory for the state, in bytes. `None` derives the limit from this member's memory.
+    /// Maximum memory for the state, in bytes. If `None`, the limit is derived from this member's
+    /// memory.
     pub state_bytes_max: Option<u64>,
     /// This member's per-caller limits.
     pub most_each: Most,
     /// Where the audit trail is written. Ignored in simulation.
     pub audit_log: Option<AuditLog>,
-    /// Writes and reads that take longer are logged; 0 turns that off. Ignored in simulation.
+    /// Writes and reads that take longer than this are logged. 0 turns that logging off. Ignored in
+    /// simulation.
     pub slow_request_ms: u64,
     /// The collector that traces are sent to. The `ringfenced` binary sets up the exporter.
     pub otlp_endpoint: Option<String>,
-    /// Traces to start per second for requests without a trace id. Ignored in simulation.
+    /// How many traces to start per second for requests that have no trace id. Ignored in
+    /// simulation.
     pub traces_per_second: u32,
     /// The format of the logs.
     pub log_format: LogFormat,
@@ -75,8 +80,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Settings of the only founding member of a cluster, with all defaults. For a cluster of
-    /// several, set [`Settings::members`].
+    /// Creates default settings for a member that founds a cluster alone. For a cluster with
+    /// several members, set [`Settings::members`] afterwards.
     pub fn new(
         cluster: &str,
         node_id: u64,
@@ -178,7 +183,7 @@ impl Settings {
         let data = DataPlace::Directory(data_dir?);
         let mut settings = Self::new(&cluster?, node_id?, client_listen?, peer_listen?, data);
         settings.members = members.unwrap_or_default();
-        // A member in `members` needn't repeat its addresses.
+        // If `members` lists this member, its addresses default to the ones in that list.
         let own = settings.members.iter().find(|member| member.id == settings.node.id).cloned();
         let own_client = own.as_ref().map(|own| own.client_address.clone());
         let own_peer = own.map(|own| own.peer_address);
@@ -215,7 +220,7 @@ impl Settings {
         Some(settings)
     }
 
-    /// Checks how the values fit together.
+    /// Checks that the values are consistent with each other.
     fn check(&self, reader: &mut Reader<'_>) {
         self.check_addresses(reader);
         self.check_members(reader);
@@ -334,7 +339,7 @@ impl Settings {
         place.and_then(|place| std::fs::read_dir(place).ok()).is_some_and(|mut files| files.next().is_some())
     }
 
-    /// The id of the cluster with this name: a hash of it, never 0.
+    /// Returns the id of the cluster with this name. The id is a hash of the name, and is never 0.
     pub fn cluster_id_of(name: &str) -> u64 {
         // The hash is FNV-1a. It must never change, because data directories store the id.
         let hash = name

@@ -10,8 +10,8 @@ use super::{
 };
 
 impl Settings {
-    /// A TOML file with all effective values, each followed by a comment that tells where it comes
-    /// from.
+    /// Formats all effective values as a TOML file. A comment after each value says where the value
+    /// comes from.
     pub fn show(&self, values: &Values) -> String {
         let mut lines = vec![
             ("cluster", quoted(&self.cluster)),
@@ -112,7 +112,7 @@ impl Settings {
     }
 }
 
-/// Returns the keys for Redis' clients that differ from their defaults.
+/// Returns the Redis settings that differ from their defaults, as configuration keys and values.
 fn redis(settings: &ringfence_redis::Settings) -> impl Iterator<Item = (&'static str, String)> {
     let ports = [("redis_listen", settings.listen), ("redis_tls_listen", settings.tls_listen)];
     let ports = ports.into_iter().filter_map(|(key, address)| Some((key, format!("\"{}\"", address?))));

@@ -32,9 +32,9 @@ pub enum Value {
     Bool(bool),
     /// A list of tables in a file, each with its line number.
     List(Vec<(BTreeMap<String, Value>, usize)>),
-    /// Any other TOML value, as the name of its type.
+    /// Any other TOML value. Only the name of its type is kept.
     Other(&'static str),
-    /// A word or a string that could mean several things.
+    /// A `Word` or `Text` whose meaning is ambiguous.
     Unclear {
         /// The value as it was typed.
         typed: String,
@@ -61,7 +61,7 @@ pub struct Values {
     by_key: BTreeMap<&'static str, (Value, Origin)>,
     /// The original spelling of paths that normalization changed.
     typed: BTreeMap<&'static str, String>,
-    /// The path of the configuration file, if it has no settings.
+    /// The path of the configuration file, if that file contains no settings.
     empty: Option<String>,
 }
 
@@ -92,8 +92,8 @@ impl Values {
         Some(format!("{path} has no settings: it is empty, or all of its lines are comments"))
     }
 
-    /// Strips quotes and blanks around values, and expands variables and the home directory, for
-    /// all sources.
+    /// Normalizes the values from all sources: strips surrounding quotes and spaces, and expands
+    /// environment variables and the home directory.
     pub fn clear(&mut self, variable: impl Fn(&str) -> Option<String>) {
         for key in KEYS {
             let Some((value, _)) = self.by_key.get_mut(key.name) else { continue };
@@ -137,7 +137,7 @@ impl Values {
     }
 
     /// Adds the values in the environment, overriding earlier ones. Ignores variables that match no
-    /// key, because other programs share the prefix.
+    /// key, because other programs also use the prefix `RINGFENCE_`.
     pub fn add_environment(&mut self, variable: impl Fn(&str) -> Option<String>) {
         for key in KEYS {
             for name in key.old().iter().chain([key]).map(Key::variable) {
@@ -158,7 +158,8 @@ impl Values {
     }
 }
 
-/// Normalizes a value. Returns the original text if it is a path that changed.
+/// Normalizes a value. If the value is a path and normalization changed it, returns the original
+/// text.
 fn clear(key: &Key, value: &mut Value, variable: &impl Fn(&str) -> Option<String>) -> Option<String> {
     let names_a_file = ["FILE", "DIRECTORY"].contains(&key.form);
     let (typed, is_word) = match value {

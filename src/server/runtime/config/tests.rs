@@ -37,13 +37,13 @@ fn problem(text: &str) -> String {
     error.to_string()
 }
 
-/// Replaces `line` in the valid file, and returns the only problem.
+/// Replaces `line` with `instead` in the valid file, and returns the only problem that results.
 fn after(line: &str, instead: &str) -> String {
     assert!(GOOD.contains(line), "{line}");
     problem(&GOOD.replacen(line, instead, 1))
 }
 
-/// Prepends `line` to the valid file, and returns the only problem.
+/// Prepends `line` to the valid file, and returns the only problem that results.
 fn with(line: &str) -> String {
     problem(&format!("{line}\n{GOOD}"))
 }
@@ -234,7 +234,7 @@ fn flags_override_variables_which_override_the_file() {
     assert!(shown.contains("keep_entries = 7  # flag --keep-entries\n"), "{shown}");
     assert!(shown.contains("snapshot_entries = 600  # environment RINGFENCE_SNAPSHOT_ENTRIES\n"), "{shown}");
     assert!(shown.contains("node.toml, line 1\n"), "{shown}");
-    // The output is an equivalent configuration.
+    // Reading the printed text back gives the same configuration.
     assert_eq!(read(&shown).unwrap().show(&Values::default()), settings.show(&Values::default()));
 }
 

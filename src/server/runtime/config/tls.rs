@@ -6,7 +6,7 @@ use ringfence_tls::{Group, TlsError};
 
 use super::read::Reader;
 
-/// Reads the files, and notes what is wrong with them.
+/// Reads the TLS files, and records any problems with them.
 pub fn check(client_tls: Option<&TlsFiles>, node: &NodeSettings, reader: &mut Reader<'_>) {
     if let Some(files) = client_tls {
         note("client", files.of_client_port(), reader);

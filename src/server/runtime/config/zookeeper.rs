@@ -1,4 +1,4 @@
-//! Reads and shows the keys that begin with `zookeeper_`.
+//! Reads and shows the configuration keys that begin with `zookeeper_`.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ const DIGEST: &str = "a user, a colon, and the Base64 of the SHA-1 of \"user:pas
 /// Maximum size of the JAAS file. It is ample for thousands of users.
 const JAAS_BYTES_MAX: u64 = 1 << 20;
 
-/// Reads the keys, and notes their problems.
+/// Reads the ZooKeeper settings, and records any problems with them.
 pub fn read(reader: &mut Reader<'_>) -> Settings {
     let default = Settings::default();
     let (listen, tls_listen) = (reader.listen("zookeeper_listen"), reader.listen("zookeeper_tls_listen"));
@@ -81,7 +81,7 @@ fn names(reader: &mut Reader<'_>, key: &str) -> Vec<String> {
     names.map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// Returns the keys with their values in TOML. Returns none if all have their defaults.
+/// Returns the keys with their values in TOML. The list is empty if every setting has its default.
 pub fn show(settings: &Settings) -> Vec<(&'static str, String)> {
     if *settings == Settings::default() {
         return Vec::new();
@@ -100,7 +100,8 @@ pub fn show(settings: &Settings) -> Vec<(&'static str, String)> {
     let Logins { super_digest, sasl_superusers, x509_superuser, sasl_users, ensemble_names } = &settings.logins;
     let list = |names: &[String]| (!names.is_empty()).then(|| names.join(", "));
     let logins = [
-        // The hash has no salt, and people paste this output into reports.
+        // Hide the digest, because its hash has no salt and people paste this output into bug
+        // reports.
         ("# zookeeper_super_digest", super_digest.as_ref().map(|_| "(hidden)".to_owned())),
         ("zookeeper_sasl_jaas", sasl_users.as_ref().map(|users| users.file.clone())),
         ("zookeeper_sasl_superusers", list(sasl_superusers)),

@@ -39,9 +39,9 @@ use crate::{
     redis_port, zookeeper_port,
 };
 
-/// How long a stopping server waits for calls in flight, after it has ended all streams. Then it
-/// closes their connections. Together with `NODE_STOP_TIMEOUT`, this keeps a stop within five
-/// seconds.
+/// How long a stopping server waits for calls in flight, after it has ended all streams. After this
+/// time, the server closes the remaining connections. Together with `NODE_STOP_TIMEOUT`, this keeps
+/// a stop within five seconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long raft may take to stop, which includes transferring leadership and a final sync.
@@ -85,7 +85,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether the start failed because the disk is full. No data is lost, and a later start may
+    /// Whether the start failed because the disk is full. No data is lost, and a later attempt may
     /// succeed.
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Node(error) if error.is_full())
@@ -101,13 +101,13 @@ pub struct Server {
     proposer: Proposer,
     stopping: Stopping,
     address: SocketAddr,
-    /// The ports that are being served. The first call of `stop` takes them.
+    /// The ports that are being served. The first call to `stop` takes them, and leaves `None`.
     serving: Mutex<Option<Serving>>,
     _monitoring: Monitoring,
 }
 
-/// The server's ports, the client port first. A protocol with a port of its own adds it here. Raft
-/// opens the peer port itself.
+/// The server's ports, the client port first. If a new protocol needs its own port, add the port
+/// here. Raft opens the peer port itself.
 fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     #[cfg(not(madsim))]
     let tls = settings.client_tls.as_ref().map(|files| ringfence_tls::Acceptor::new(files.of_client_port()));
@@ -134,7 +134,7 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
         Port {
             name: "ZooKeeper TLS",
             key: "zookeeper_tls_listen",
-            // Without a certificate the port stays closed, rather than open without TLS.
+            // Without a certificate, keep the port closed instead of opening it without TLS.
             address: settings.zookeeper.tls_listen.filter(|_| protocol_tls.is_some()),
             serves: Serves::Protocol(zookeeper_port::serve, protocol_tls.clone()),
         },
@@ -173,8 +173,8 @@ async fn open_ports(settings: &Settings, account: &AccountSlot) -> Result<(Ports
 }
 
 impl Server {
-    /// Opens the ports and the data, replays the log, and serves. Returns when clients can connect,
-    /// even without a leader; see [`Server::ready`].
+    /// Opens the ports and the data directory, replays the log, and starts serving. Returns as soon
+    /// as clients can connect, even if there is no leader yet; see [`Server::ready`].
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running then.
@@ -182,14 +182,14 @@ impl Server {
         Self::start_with(Replica::new(), settings)
     }
 
-    /// Like [`Server::start`], with a new replica that may already have
-    /// [observers](Replica::observe), so that they miss nothing.
+    /// Like [`Server::start`], but uses the given new replica. The caller can add
+    /// [observers](Replica::observe) beforehand, so that they see every change.
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running then.
     pub fn start_with(replica: Arc<Replica>, settings: Settings) -> BoxFuture<'static, Result<Self, StartError>> {
         // Box the future, so that the server's code is compiled once in this crate, and not again
-        // in each crate that awaits it. `stop` does the same.
+        // in each crate that awaits the future. `stop` does the same.
         Box::pin(Self::assemble(replica, settings))
     }
 
@@ -321,8 +321,9 @@ impl Server {
         self.node.failed().await
     }
 
-    /// Stops gracefully, within about five seconds: ends all open streams and waits, lets calls in
-    /// flight finish, transfers leadership, and closes the storage. A second call returns at once.
+    /// Stops gracefully, within about five seconds: ends all open streams and all waiting calls,
+    /// lets other calls in flight finish, transfers leadership, and closes the storage. A second
+    /// call returns at once.
     pub fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.end())
     }

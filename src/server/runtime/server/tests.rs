@@ -47,7 +47,8 @@ async fn start(directory: &TempDir) -> (Server, Channel) {
     (server, channel)
 }
 
-/// Code and reason of a status, which must carry our domain.
+/// Returns the code and the reason of a status. Asserts that the status has Ringfence's error
+/// domain.
 fn reason(status: &Status) -> (Code, String) {
     let info = status.get_details_error_info().expect("every status of the service has its reason");
     assert_eq!(info.domain, ERROR_DOMAIN);
@@ -293,7 +294,8 @@ async fn open_streams_end_when_the_server_stops() {
     let mut watch = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
     assert!(watch.message().await.unwrap().is_some());
     server.stop().await;
-    // The last message gives the reason. The stream may then end with or without an error.
+    // The stream's last message says why the stream ends. After that message, the stream may close
+    // with or without an error.
     let mut said = None;
     while let Ok(Some(message)) = watch.message().await {
         said = message.response;

@@ -1,4 +1,4 @@
-//! `ringfence access …`, `user …`, `role …`, `login`, `whoami`, `can …`.
+//! The arguments of `ringfence access`, `user`, `role`, `login`, `whoami` and `can`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -16,7 +16,8 @@ pub struct TokenArgs {
     pub credentials: Option<PathBuf>,
 }
 
-/// The source of a password. It is never the command line, which other users can read.
+/// Where to read a password from. A password is never given on the command line, because other
+/// users can read command lines.
 #[derive(Debug, Clone, Args)]
 pub struct PasswordArgs {
     /// Read the password from this file, `-` for standard input, instead of asking for it.
@@ -67,7 +68,7 @@ pub enum Verb {
     Admin,
 }
 
-/// Whether rules are enforced.
+/// The subcommands of `access`, which control whether access rules are enforced.
 #[derive(Debug, Subcommand)]
 pub enum AccessCommand {
     /// Enforce the rules: callers may then do only what their roles allow.
@@ -78,8 +79,8 @@ Examples:
 
 This command first makes you an admin, so you can't lock yourself out. Check other users' rights with `ringfence can` before you run it.")]
     On {
-        /// Make this user an admin and log in as it. Needed if no certificate or token identifies
-        /// you.
+        /// Make this user an admin and log in as that user. Needed if no certificate or token
+        /// identifies you.
         #[arg(long, value_name = "NAME")]
         admin: Option<String>,
         #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `ringfence backup …`.
+//! The arguments of `ringfence backup`.
 
 use std::path::PathBuf;
 
@@ -30,8 +30,8 @@ pub struct BackupArgs {
     /// Replace an existing file once the new one is complete. Not needed for pipes and devices.
     #[arg(long)]
     pub force: bool,
-    /// Save the state of the member that answers, even without a leader. It may lack acknowledged
-    /// writes.
+    /// Save the state of the member that answers, even without a leader. The backup may then lack
+    /// acknowledged writes.
     #[arg(long)]
     pub stale: bool,
 }

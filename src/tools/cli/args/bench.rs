@@ -1,4 +1,4 @@
-//! `ringfence bench …`.
+//! The arguments of `ringfence bench`.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ pub struct BenchArgs {
     /// Duration of the warm-up, which isn't measured.
     #[arg(long, value_name = "DURATION", default_value = "2s", value_parser = duration)]
     pub warmup: Duration,
-    /// Operations a second, for all clients together; latency counts from each scheduled start.
-    /// Without it, each client starts an operation when its last one has ended.
+    /// Operations per second, for all clients together; latency is measured from each scheduled
+    /// start. Without this option, each client starts an operation when its previous one has ended.
     #[arg(long, value_name = "R", value_parser = rate)]
     pub rate: Option<f64>,
     /// Number of connections, which the clients share. By default one for each client, up to 64.

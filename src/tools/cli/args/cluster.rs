@@ -1,4 +1,4 @@
-//! `ringfence cluster …`.
+//! The arguments of `ringfence cluster`.
 
 use clap::Subcommand;
 
@@ -29,7 +29,7 @@ Examples:
   ringfence cluster add 4 --client 10.0.0.4:7601 --peer 10.0.0.4:7701
   ringfence cluster promote 4                        once it has caught up")]
     Add {
-        /// Node id of the new member. The cluster must never have used it before.
+        /// Node id of the new member. The cluster must never have used this id before.
         #[arg(value_parser = number::<u64>(1..=i64::MAX as u64))]
         id: u64,
         /// The new member's address for clients.

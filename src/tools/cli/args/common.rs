@@ -21,8 +21,8 @@ pub struct ReadArgs {
 /// The TTL option of commands that open a session.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TtlArgs {
-    /// Session TTL: if `ringfence` dies, the cluster frees its claims after this time; 500ms to
-    /// 1day.
+    /// Session TTL: if `ringfence` dies, the cluster frees the session's claims after this time;
+    /// 500ms to 1day.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
 }

@@ -1,4 +1,4 @@
-//! `ringfence elect …`.
+//! The arguments of `ringfence elect`.
 
 use std::ffi::OsString;
 use std::time::Duration;

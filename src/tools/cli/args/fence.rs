@@ -1,8 +1,8 @@
-//! `ringfence fence …`.
+//! The arguments of `ringfence fence`.
 
 use clap::{Subcommand, ValueEnum};
 
-/// The commands for fenced databases.
+/// The subcommands of `fence`, for databases that check fencing tokens.
 #[derive(Debug, Subcommand)]
 pub enum FenceCommand {
     /// Print the SQL that installs the token check in a database.

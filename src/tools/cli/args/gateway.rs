@@ -1,4 +1,4 @@
-//! `ringfence gateway …`.
+//! The arguments of `ringfence gateway`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -64,8 +64,8 @@ pub struct GatewayArgs {
     /// Address for requests.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8080", value_parser = trimmed)]
     pub listen: String,
-    /// Address for /health, /metrics, /prometheus and /traefik. It has no authentication, so keep
-    /// it private.
+    /// Address for /health, /metrics, /prometheus and /traefik. These paths need no authentication,
+    /// so keep the address private.
     #[arg(long, value_name = "HOST:PORT", value_parser = trimmed)]
     pub admin: Option<String>,
     /// Serve HTTPS with this certificate chain, in PEM.
@@ -84,7 +84,8 @@ pub struct GatewayArgs {
     /// Required JWT audience (`aud`).
     #[arg(long, value_name = "AUD", requires = "jwt_keys", value_parser = trimmed)]
     pub jwt_audience: Option<String>,
-    /// Trust the X-Forwarded-* headers of requests. Use it if only your own proxy can connect.
+    /// Trust the X-Forwarded-* headers of requests. Use this option only if nothing but your own
+    /// proxy can connect.
     #[arg(long)]
     pub behind_proxy: bool,
     /// Prefer the instances in this zone.
@@ -93,7 +94,8 @@ pub struct GatewayArgs {
     /// Append one line of JSON for each request to this file; - for standard output.
     #[arg(long, value_name = "FILE", value_parser = file())]
     pub access_log: Option<PathBuf>,
-    /// Time for which /health fails after TERM, before the port closes; 1s with --admin, else 0s.
+    /// How long /health reports failure after TERM, before the port closes; 1s with --admin, else
+    /// 0s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub drain: Option<Duration>,
     /// Time for requests to finish after the port has closed.
@@ -162,7 +164,7 @@ pub struct RoutePutArgs {
 /// The settings of a route.
 #[derive(Debug, Args)]
 pub struct RouteOptions {
-    /// Match this path and all below it.
+    /// Match this path and all paths below it.
     #[arg(long, required_unless_present = "file", value_parser = trimmed)]
     pub path: Option<String>,
     /// Match only these methods.
@@ -192,7 +194,8 @@ pub struct RouteOptions {
     /// Maximum number of calls a second, across all gateways.
     #[arg(long, value_name = "N", value_parser = calls)]
     pub per_second: Option<u32>,
-    /// Calls a second that each gateway allows while it can't reach the cluster. By default, none.
+    /// Number of calls per second that each gateway allows while it can't reach the cluster. By
+    /// default, none.
     #[arg(long, value_name = "N", requires = "per_second", value_parser = calls)]
     pub local_per_second: Option<u32>,
     /// Require a valid bearer token.
@@ -204,8 +207,8 @@ pub struct RouteOptions {
     /// Require this claim in the token. Repeat a name to allow several values.
     #[arg(long, value_name = "NAME=VALUE", requires = "jwt", value_parser = pair('=', "role=admin"))]
     pub claim: Vec<(String, String)>,
-    /// Maximum requests a minute for each token's subject, or without --jwt for each client
-    /// address, across all gateways.
+    /// Maximum number of requests per minute from each consumer, across all gateways. With --jwt, a
+    /// consumer is a token's subject; otherwise it is a client address.
     #[arg(long, value_name = "N", value_parser = calls)]
     pub consumer_per_minute: Option<u32>,
     /// Let pages from these origins call the route; '*' for all.

@@ -1,4 +1,4 @@
-//! The options that `lock`, `elect` and `once` share for the claims that they hold.
+//! Options for holding a claim, shared by `lock`, `elect` and `once`.
 
 use std::time::Duration;
 
@@ -29,8 +29,8 @@ pub struct HoldArgs {
     pub wait: Option<Duration>,
 }
 
-/// The locks that `--and` and `--and-shared` add, in the order of the command line. The derived
-/// parser would lose the order between the two options.
+/// The locks that `--and` and `--and-shared` add, in the order of the command line. Parsed by hand,
+/// because clap's derived parser would lose the order between the two options.
 #[derive(Debug, Clone)]
 pub struct OtherLocks(pub Vec<(String, LockMode)>);
 

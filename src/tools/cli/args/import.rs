@@ -1,4 +1,4 @@
-//! `ringfence import …`.
+//! The arguments of `ringfence import`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -57,14 +57,14 @@ pub struct EtcdArgs {
     /// Copy only the keys with this prefix.
     #[arg(long, value_name = "KEYS", default_value = "")]
     pub prefix: OsString,
-    /// Also copy users and roles, and add them to the cluster's. Passwords aren't copied: set them
-    /// with `ringfence user password`.
+    /// Also copy users and roles, in addition to those that the cluster already has. Passwords
+    /// aren't copied: set them with `ringfence user password`.
     #[arg(long)]
     pub users: bool,
     /// End the import once all keys are copied. Refused while programs still write to etcd.
     #[arg(long)]
     pub switch: bool,
-    /// Replace the cluster's keys with etcd's.
+    /// Replace the cluster's keys with the keys from etcd.
     #[arg(long)]
     pub replace: bool,
     /// CAs of etcd's certificates, a PEM file; enables TLS for connections to etcd.
@@ -76,8 +76,8 @@ pub struct EtcdArgs {
     /// The certificate's key, a PEM file.
     #[arg(long, value_name = "FILE", requires = "from_cert", value_parser = file("--from-cert-key"))]
     pub from_cert_key: Option<PathBuf>,
-    /// The user that logs in to etcd, if etcd requires a login. It must be able to read all of the
-    /// keys.
+    /// The user that logs in to etcd, if etcd requires a login. This user must be able to read all
+    /// of the keys.
     #[arg(long, value_name = "NAME")]
     pub from_user: Option<String>,
     /// Read that user's password from this file, `-` for standard input, instead of asking for it.
@@ -95,19 +95,20 @@ pub struct ZookeeperArgs {
     /// The connect string: hosts with optional ports (2181), then an optional path.
     #[arg(long, value_name = "HOSTS", value_parser = ensemble)]
     pub from: Ensemble,
-    /// End the import once all nodes are copied. Refused while they still change, or while clients
-    /// hold ephemeral nodes.
+    /// End the import once all nodes are copied. Refused while the nodes still change, or while
+    /// clients hold ephemeral nodes.
     #[arg(long)]
     pub switch: bool,
     /// Switch even if some nodes or ACLs couldn't be copied. If such nodes may hide ephemeral
     /// nodes, --allow-ephemeral is needed too.
     #[arg(long, requires = "switch")]
     pub allow_incomplete: bool,
-    /// Switch even while clients hold ephemeral nodes, or may hold some below unreadable nodes.
-    /// Their locks can then have a second owner.
+    /// Switch even while clients hold ephemeral nodes, or unreadable nodes may hide ephemeral ones.
+    /// A lock held through such a node can then get a second owner.
     #[arg(long, requires = "switch")]
     pub allow_ephemeral: bool,
-    /// How long --switch waits for ephemeral nodes to end. ZooKeeper's sessions last up to 40s.
+    /// How long --switch waits for ephemeral nodes to disappear. ZooKeeper's sessions last up to
+    /// 40s.
     #[arg(long, value_name = "DURATION", default_value = "45s", value_parser = super::duration)]
     pub wait: std::time::Duration,
     /// Discard the nodes that the cluster has at this path.
@@ -133,7 +134,7 @@ pub struct ZookeeperArgs {
     pub from_password_file: Vec<PathBuf>,
 }
 
-/// A connect string of ZooKeeper.
+/// A ZooKeeper connect string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ensemble {
     /// At least one `host:port`.

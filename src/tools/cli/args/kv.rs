@@ -1,4 +1,4 @@
-//! `ringfence kv …`.
+//! The arguments of `ringfence kv`.
 
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
@@ -123,7 +123,7 @@ pub struct PutArgs {
     /// Read the value from this file, byte for byte; `-` is standard input.
     #[arg(long, value_name = "PATH", conflicts_with = "value", value_parser = file("--file"))]
     pub file: Option<PathBuf>,
-    /// Bind the key to this session, so that it is deleted when the session ends.
+    /// Bind the key to this session, so that the key is deleted when the session ends.
     #[arg(long, value_name = "ID", value_parser = session_id)]
     pub session: Option<u64>,
     /// Keep the value of an existing key, and change only its session.
@@ -132,7 +132,7 @@ pub struct PutArgs {
     /// Keep the session of an existing key.
     #[arg(long, conflicts_with_all = ["session", "sequential"])]
     pub keep_session: bool,
-    /// Append a 20-digit counter that only increases to the key, and print the resulting key.
+    /// Append an increasing 20-digit counter to the key, and print the resulting key.
     #[arg(long)]
     pub sequential: bool,
     /// Also print the previous version.

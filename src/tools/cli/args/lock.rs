@@ -1,4 +1,4 @@
-//! `ringfence lock …`.
+//! The arguments of `ringfence lock`.
 
 use std::ffi::OsString;
 
@@ -13,7 +13,7 @@ pub enum LockCommand {
     /// Run a command while, and only while, the lock is held.
     #[command(after_help = RUN_HELP)]
     Run(LockRunArgs),
-    /// Take a lock, print its token, and hold it until interrupted.
+    /// Take a lock, print its token, and hold the lock until interrupted.
     #[command(after_help = ACQUIRE_HELP)]
     Acquire(LockAcquireArgs),
     /// Take a lock if it is free, or exit with 74 at once. Like `acquire --wait 0s`.
@@ -33,7 +33,7 @@ A free lock is not an error.")]
         /// Name of the lock.
         #[arg(value_parser = name())]
         name: String,
-        /// Maximum number of owners, and of waiters, 1 to 1000.
+        /// Maximum number of owners to show, and of waiters to show, 1 to 1000.
         #[arg(long, value_name = "N", default_value_t = 1000, value_parser = number::<u32>(1..=1000))]
         limit: u32,
         #[command(flatten)]
@@ -206,7 +206,8 @@ pub struct ClaimArgs {
     /// Name of the lock or the election.
     #[arg(value_parser = name())]
     pub name: String,
-    /// The claim's token. Without it, the command applies to the session's claims on this name.
+    /// The claim's token. Without this option, the command applies to the session's claims on this
+    /// name.
     #[arg(long, value_name = "TOKEN", value_parser = any_number)]
     pub token: Option<u64>,
     /// The claim's session, which proves that the claim is yours.

@@ -61,14 +61,16 @@ pub struct Cli {
 }
 
 impl Cli {
-    /// Parses a command line. No option's name is a digit, so `-1` is always a value.
+    /// Parses a command line. A word such as `-1` is always parsed as a value, because no option
+    /// has a digit as its name.
     pub fn read(words: impl IntoIterator<Item = impl Into<OsString>>) -> Result<Self, clap::Error> {
         let words: Vec<OsString> = words.into_iter().map(Into::into).collect();
         let mut command = allowing(Self::command(), clap::Arg::allow_negative_numbers);
         if words.iter().any(is_unusual_negative) {
-            // Clap accepts numbers such as `-.5` only if it accepts every word with a leading
-            // hyphen as a value, including misspelled options. So first check the line with `-1` in
-            // place of those numbers, and relax the parser only if that succeeds.
+            // Clap accepts numbers such as `-.5` only in a mode that accepts every word with a
+            // leading hyphen as a value, even a misspelled option. So first parse the line
+            // strictly, with `-1` in place of those numbers. Only if that succeeds, parse the real
+            // line in the lenient mode.
             let plain = words.iter().map(|word| if is_unusual_negative(word) { "-1".into() } else { word.clone() });
             if command.try_get_matches_from_mut(plain).is_ok() {
                 command = allowing(Self::command(), clap::Arg::allow_hyphen_values);
@@ -87,7 +89,7 @@ fn is_unusual_negative(word: &OsString) -> bool {
         && (digits.starts_with('.') || digits.trim_start_matches(['-', '+']).contains(['-', '+']))
 }
 
-/// Turns a setting on for all arguments that take values, in all subcommands.
+/// Turns on a clap setting for every argument that takes a value, in all subcommands.
 fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -> clap::Command {
     let allow = |arg: clap::Arg| if arg.get_action().takes_values() { setting(arg, true) } else { arg };
     command.mut_args(allow).mut_subcommands(|subcommand| allowing(subcommand, setting))
@@ -97,8 +99,8 @@ fn allowing(command: clap::Command, setting: fn(clap::Arg, bool) -> clap::Arg) -
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Global {
-    /// Members of the cluster, separated by commas: URLs, host:port, or a port on the host before
-    /// it.
+    /// Members of the cluster, separated by commas: URLs, host:port, or just a port, which reuses
+    /// the previous host.
     #[arg(
         long,
         global = true,
@@ -135,7 +137,8 @@ pub enum Command {
     /// Fenced locks: run a command under one, acquire, try, show, list, validate, release.
     #[command(subcommand)]
     Lock(lock::LockCommand),
-    /// Run a command until it succeeds once, on whichever machine comes first. Made for cron jobs.
+    /// Run a command until it succeeds once, on whichever machine gets there first. Made for cron
+    /// jobs.
     #[command(after_help = once::HELP)]
     Once(once::OnceArgs),
     /// Make PostgreSQL or MySQL refuse the writes of a lock's former owners: sql.
@@ -159,7 +162,7 @@ pub enum Command {
     /// Show the circuit breaker and the limits on calls to a service, or override the breaker.
     #[command(after_help = service::UPSTREAM_HELP)]
     Upstream(service::UpstreamArgs),
-    /// Forward HTTP requests to services, by routes that are stored in the cluster.
+    /// Forward HTTP requests to services, according to routes that are stored in the cluster.
     #[command(after_help = gateway::HELP)]
     Gateway(Box<gateway::GatewayArgs>),
     /// Sessions, the clients' leases: list, show, close.

@@ -1,4 +1,4 @@
-//! `ringfence once …`.
+//! The arguments of `ringfence once`.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ pub struct OnceArgs {
     pub name: String,
     #[command(flatten)]
     pub hold: HoldArgs,
-    /// How long the cluster remembers that the run succeeded. A caller after that time runs the
-    /// command again.
+    /// How long the cluster remembers that the run succeeded. After that time, the next caller runs
+    /// the command again.
     #[arg(long, value_name = "DURATION", default_value = "7days", value_parser = duration)]
     pub keep: Duration,
     /// Print nothing if the run has already succeeded.

@@ -1,4 +1,4 @@
-//! `ringfence saga …`.
+//! The arguments of `ringfence saga`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,12 +39,13 @@ Examples:
   ringfence saga start shop/order 4712 --file order.json --wait
   ringfence saga start reports/nightly $(date +%F)        on every machine: it runs once"#)]
     Start(StartArgs),
-    /// Send a signal to a step that waits for it, now or later; exit code 3 if the run is unknown.
+    /// Send a signal to a step that is waiting for the signal or will wait for it later; exit code
+    /// 3 if the run is unknown.
     #[command(after_help = r#"Examples:
   ringfence saga signal shop/order 4711 approval
   ringfence saga signal shop/order 4711 approval '{"by":"ada"}'"#)]
     Signal(SignalArgs),
-    /// List the open runs, stuck ones first, with the reason.
+    /// List the open runs, stuck ones first, and show why they are stuck.
     #[command(after_help = "\
 Examples:
   ringfence saga list shop/order
@@ -103,7 +104,7 @@ pub struct AskArgs {
     /// With --stuck or --all: only the runs that are at this step.
     #[arg(long, value_name = "NAME", conflicts_with = "ids", value_parser = name())]
     pub step: Option<String>,
-    /// The reason, for each run's history and the outcome of an undo.
+    /// The reason, which is recorded in each run's history, and in the outcome of an undone run.
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,
     /// List the runs, and change nothing.
@@ -148,10 +149,12 @@ pub struct WorkArgs {
     /// Maximum number of steps that this worker executes concurrently.
     #[arg(long, value_name = "N", default_value = "256", value_parser = number::<usize>(1..=10_000))]
     pub at_once: usize,
-    /// Time that calls get to finish after TERM. By default, each call gets its step's `within`.
+    /// How long calls in progress may take to finish after TERM. By default, each call gets the
+    /// `within` limit of its step.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub grace: Option<Duration>,
-    /// Serve /metrics and /health on this address. It has no authentication, so keep it private.
+    /// Serve /metrics and /health on this address. These paths need no authentication, so keep the
+    /// address private.
     #[arg(long, value_name = "HOST:PORT")]
     pub admin: Option<String>,
     /// Send spans to this collector, with OTLP over gRPC. Default: OTEL_EXPORTER_OTLP_ENDPOINT.

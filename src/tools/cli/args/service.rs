@@ -1,4 +1,4 @@
-//! `ringfence service …` and `ringfence upstream …`.
+//! The arguments of `ringfence service` and `ringfence upstream`.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use clap::{Args, Subcommand, ValueEnum};
 
 use super::{RunArgs, TtlArgs, duration, name};
 
-/// Reads a value without the blanks and quotes that an environment file leaves around it.
+/// Parses a value, and strips the surrounding spaces and quotes that an environment file may leave.
 pub fn trimmed(text: &str) -> Result<String, String> {
     Ok(crate::values::bare(text).to_owned())
 }
@@ -89,7 +89,7 @@ pub struct UpstreamArgs {
 pub enum Action {
     /// Stop all calls.
     Open,
-    /// Let calls pass, however many fail.
+    /// Let calls pass, no matter how many of them fail.
     #[value(alias = "closed")]
     Close,
     /// End the override.

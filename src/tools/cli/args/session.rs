@@ -1,4 +1,4 @@
-//! `ringfence session …`.
+//! The arguments of `ringfence session`.
 
 use clap::Subcommand;
 
@@ -16,7 +16,7 @@ Examples:
         #[command(flatten)]
         read: ReadArgs,
     },
-    /// Show one session and the keys bound to it; exit code 3 if there is none.
+    /// Show one session and the keys bound to it; exit code 3 if there is no such session.
     #[command(after_help = "\
 Examples:
   ringfence session show 1f0c9a7be23d4455")]

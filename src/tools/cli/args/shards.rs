@@ -1,4 +1,4 @@
-//! `ringfence shards …`.
+//! The arguments of `ringfence shards`.
 
 use clap::{Args, Subcommand};
 
@@ -7,7 +7,7 @@ use super::{RunArgs, TtlArgs, name, number};
 /// The subcommands of `shards`.
 #[derive(Debug, Subcommand)]
 pub enum ShardsCommand {
-    /// Take an even part of the shares, and run a command for each of them.
+    /// Take an equal portion of the shares, and run a command for each share taken.
     #[command(after_help = "\
 Run the same command on each machine. Each share has one owner; shares move when machines join or leave.
 
@@ -43,7 +43,8 @@ pub struct ShardsRunArgs {
     /// Name of the work, such as shop/reports.
     #[arg(value_parser = name())]
     pub name: String,
-    /// Number of shares in the whole fleet, 1 to 1024. It can't change after the name's first use.
+    /// Number of shares in the whole fleet, 1 to 1024. The number can't change after the name's
+    /// first use.
     #[arg(long, value_name = "N", value_parser = number::<u32>(1..=1024))]
     pub shares: u32,
     #[command(flatten)]

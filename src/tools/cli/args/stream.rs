@@ -1,4 +1,4 @@
-//! `ringfence stream …`.
+//! The arguments of `ringfence stream`.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -34,7 +34,7 @@ Examples:
   ringfence stream read shop/stock tea
   ringfence --json stream read shop/stock tea --to 7 | jq -s 'map(.data) | add'")]
     Read(ReadArgs),
-    /// Print the events of all streams in order and wait for more, or run a command for each.
+    /// Print the events of all streams in order and wait for more, or run a command for each event.
     #[command(after_help = "\
 Each line has the position, stream, version, kind and data. Store the position with your own state,
 and continue with --after.
@@ -86,8 +86,8 @@ pub struct ReadArgs {
     pub name: String,
     /// Name of the stream.
     pub stream: String,
-    /// First version to print. Without it, the command fails if the stream's first events were
-    /// deleted.
+    /// First version to print. Without this option, the command fails if the stream's first events
+    /// were deleted.
     #[arg(long, value_name = "VERSION", value_parser = any_number)]
     pub from: Option<u64>,
     /// Last version to print.

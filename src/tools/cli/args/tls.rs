@@ -6,18 +6,19 @@ use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use ringfence_input::typed;
 
-/// Parses the name of an existing file, however it was quoted. Errors name it as `option`.
+/// Returns a parser for the name of an existing file, with or without quotes. Error messages begin
+/// with `option`.
 pub fn file(option: &'static str) -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().try_map(move |name| typed::file(&name).map_err(|why| format!("{option} {why}")))
 }
 
-/// The files for TLS. With a CA, the client never connects in plain text.
+/// The files for TLS. If a CA is given, the client never connects in plain text.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TlsArgs {
     /// CAs of the members' certificates, a PEM file; enables TLS.
     #[arg(long, global = true, env = "RINGFENCE_CACERT", value_name = "FILE", value_parser = file("--cacert or RINGFENCE_CACERT"))]
     pub cacert: Option<PathBuf>,
-    /// This client's certificate, a PEM file, for members that require one; with --cert-key.
+    /// This client's certificate, a PEM file, for members that require one. Needs --cert-key.
     #[arg(long, global = true, env = "RINGFENCE_CERT", value_name = "FILE", value_parser = file("--cert or RINGFENCE_CERT"))]
     pub cert: Option<PathBuf>,
     /// The certificate's key, a PEM file.

@@ -1,4 +1,4 @@
-//! `ringfence watch …`.
+//! The arguments of `ringfence watch`.
 
 use std::ffi::OsString;
 

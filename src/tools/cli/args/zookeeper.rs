@@ -1,4 +1,4 @@
-//! `ringfence zookeeper`: an admin's commands on ZooKeeper's nodes.
+//! The arguments of `ringfence zookeeper`, with which an admin manages ZooKeeper nodes.
 
 use clap::{Args, Subcommand};
 use ringfence_client::NodeAclEntry;
@@ -65,7 +65,8 @@ fn entry(text: &str) -> Result<NodeAclEntry, String> {
     let (scheme, (id, letters)) = parts.ok_or_else(|| wrong("an entry has a scheme, an id and permissions"))?;
     let bits = letters.chars().try_fold(0, |bits, letter| Some(bits | 1_u32 << PERMISSIONS.find(letter)?));
     let permissions = bits.ok_or_else(|| wrong("permissions are the letters c, d, r, w and a"))?;
-    // Refuse an entry that can match no client, because it would lock everybody out of the node.
+    // Refuse an entry that no client can ever match, because such an entry would lock everybody out
+    // of the node.
     let is_valid = match scheme {
         "world" => id == "anyone",
         "digest" => id.split_once(':').is_some_and(|(_, hash)| hash.len() == 28 && hash.ends_with('=')),

@@ -19,8 +19,8 @@ use crate::output::{Object, escape, size, wall_time};
 
 /// Minimum interval between updates of the progress line.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
-/// Maximum number of backup chunks queued for the writer thread. It is small, so that a slow pipe
-/// slows the download too.
+/// Maximum number of backup chunks queued for the writer thread. The queue is short, so that a slow
+/// pipe also slows the download.
 const PARTS_WAITING: usize = 2;
 
 /// Runs a `backup` command.
@@ -61,8 +61,8 @@ async fn begin(context: &Context, stale: bool) -> Result<Backup, Failure> {
     Ok(if stale { cluster.stale_backup().await? } else { cluster.backup().await? })
 }
 
-/// Writes a backup to a file, which gets its final name only once it is complete, verified and
-/// synced.
+/// Writes a backup to a file, which gets its final name only once the backup is complete, verified
+/// and synced.
 async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) -> Result<BackupSummary, Failure> {
     may_replace(file, force)?;
     let backup = begin(context, stale).await?;
@@ -80,8 +80,8 @@ async fn write_file(context: &Context, file: &Path, force: bool, stale: bool) ->
     Ok(summary)
 }
 
-/// Streams a backup to a pipe or device. It verifies the chunks as they pass, because a pipe can't
-/// be read back.
+/// Streams a backup to a pipe or device. The chunks are verified while they are written, because a
+/// pipe can't be read back.
 async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> Result<BackupSummary, Failure> {
     let (parts, taken) = channel(PARTS_WAITING);
     // Write on another thread, so that a full pipe doesn't block the connection.
@@ -91,7 +91,8 @@ async fn pass(context: &Context, mut backup: Backup, out: File, name: &Path) -> 
     while let Some(part) = backup.next().await? {
         bytes += part.len() as u64;
         if parts.send(part.to_vec()).await.is_err() {
-            // The writer has stopped. Its result, awaited below, has the reason.
+            // The writer thread has stopped. The reason is in the thread's result, which is awaited
+            // below.
             break;
         }
         if shown.elapsed() >= PROGRESS_PERIOD {

@@ -1,5 +1,5 @@
-//! The destination of a backup: a file, which gets its final name once it is complete, or a stream
-//! such as standard output, a pipe or a device.
+//! The destination of a backup: a file, or a stream such as standard output, a pipe or a device. A
+//! file gets its final name only once the backup is complete.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ const BESIDE: &str = "a backup is written to a temporary file in the same direct
 
 /// The destination of a backup.
 pub enum Target {
-    /// A file, with symbolic links resolved. It may already exist.
+    /// A file, with symbolic links resolved. The file may already exist.
     File(PathBuf),
     /// A pipe or device, which can't be read back.
     Stream(File),
@@ -42,7 +42,7 @@ impl Target {
             };
             if let Some(descriptor) = descriptor(&path) {
                 // The path names a descriptor that the shell has opened, such as `>(gzip >x)` or
-                // /dev/stdout, so stream to it.
+                // /dev/stdout. So write the backup as a stream.
                 return if descriptor == "1" { output() } else { stream(&path) };
             } else if kind.is_symlink() {
                 let next = fs::read_link(&path).map_err(|error| failed(&error))?;
@@ -74,7 +74,7 @@ fn output() -> Result<Target, Failure> {
     output.map(|output| Target::Output(output.into())).map_err(|error| Failure::output(&error))
 }
 
-/// Opens a pipe or device. For a named pipe, this blocks until it has a reader.
+/// Opens a pipe or device. For a named pipe, this blocks until the pipe has a reader.
 fn stream(path: &Path) -> Result<Target, Failure> {
     let opened = File::options().append(true).open(path);
     let opened = opened.map_err(|error| Failure::io(&path.display().to_string(), &error))?;
@@ -101,7 +101,7 @@ pub fn may_replace(file: &Path, force: bool) -> Result<(), Failure> {
     }
 }
 
-/// An incomplete backup file. It is removed if dropped before it is finished.
+/// An incomplete backup file. Dropping this value removes the file, unless `finish` has renamed it.
 pub struct Partial {
     pub path: PathBuf,
     pub file: File,
@@ -114,8 +114,8 @@ impl Partial {
         path.push(".partial");
         let path = PathBuf::from(path);
         let failed = |error: &io::Error| Failure::io(&path.display().to_string(), error).next(BESIDE);
-        // Reuse a file that an interrupted backup left behind. Truncate it only once it is locked,
-        // because another process may still be writing it.
+        // Reuse a file that an interrupted backup left behind. Lock the file before truncating it,
+        // because another process may still be writing to the file.
         let file = File::options().create(true).truncate(false).write(true).open(&path);
         let file = file.map_err(|error| failed(&error))?;
         if file.try_lock().is_err() {
@@ -143,7 +143,7 @@ impl Partial {
     }
 }
 
-/// Syncs all directories above a file, so that its path survives a power cut. Any of the
+/// Syncs all directories above a file, so that the file's path survives a power cut. Any of the
 /// directories may have just been created.
 fn sync_names(file: &Path) -> io::Result<()> {
     let names = [std::path::absolute(file)?, fs::canonicalize(file)?];
@@ -164,7 +164,8 @@ fn sync_names(file: &Path) -> io::Result<()> {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.finished {
-            // Ignore errors: the next backup to the same file overwrites the leftover.
+            // Ignore errors: the next backup to the same file overwrites the leftover temporary
+            // file.
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -28,8 +28,8 @@ impl Locking {
     }
 }
 
-/// Acquires and releases a lock in a loop. The latency includes the release for a client's own
-/// lock, but only the wait for a contended one.
+/// Acquires and releases a lock in a loop. If each client has its own lock, the latency covers both
+/// acquiring and releasing. If the lock is contended, the latency covers only acquiring.
 pub async fn lock(client: Client, dataset: Dataset, meter: Meter, number: usize, locking: Locking) {
     let name = match locking {
         Locking::Own => dataset.name(&format!("locks/{number}")),
@@ -42,7 +42,7 @@ pub async fn lock(client: Client, dataset: Dataset, meter: Meter, number: usize,
     while let Some(begun) = meter.next().await {
         let done = once(&client, &name, mode, &mut session, locking != Locking::Own, begun, &meter).await;
         if let Err(error) = done {
-            // The session may have ended, so the next round opens a new one.
+            // The session may have ended, so the next iteration opens a new session.
             session = None;
             meter.ended(begun, Err(error));
         }
@@ -75,7 +75,7 @@ async fn once(
     Ok(())
 }
 
-/// Campaigns until it leads, then resigns, in a loop.
+/// In a loop, campaigns until this client is the leader, and then resigns.
 pub async fn elect(client: Client, dataset: Dataset, meter: Meter) {
     while let Some(begun) = meter.next().await {
         let latch = client.latch(dataset.name("election")).ttl(TTL).start();

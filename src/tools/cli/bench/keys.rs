@@ -6,10 +6,10 @@ use ringfence_client::{Client, DeleteOptions, Error, GetOptions};
 
 use super::{Context, Dataset, Failure, Meter, Workload};
 
-/// Number of concurrent delete requests. Each deletes a thousand keys.
+/// Number of concurrent delete requests. Each request deletes a thousand keys.
 const DELETES_AT_ONCE: usize = 4;
 
-/// Writes the keys that the workload reads, or a single key if it reads none.
+/// Writes the keys that the workload reads. For a workload that doesn't read, writes a single key.
 pub async fn prepare(context: &Context, dataset: &Dataset, workload: Workload) -> Result<(), Failure> {
     let kv = context.client.kv();
     let count = if workload.reads() { dataset.keys } else { 1 };
@@ -23,7 +23,7 @@ pub async fn prepare(context: &Context, dataset: &Dataset, workload: Workload) -
     Ok(())
 }
 
-/// Deletes the benchmark's keys, a thousand per request, because the cluster limits the keys that
+/// Deletes the benchmark's keys, a thousand per request, because the cluster limits how many keys
 /// one request may delete.
 pub async fn clear(context: &Context, dataset: &Dataset) -> Result<(), Error> {
     let kv = context.client.kv();

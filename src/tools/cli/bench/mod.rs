@@ -69,7 +69,8 @@ fn print_progress(context: &Context, workload: Workload, plan: &Plan, progress: 
             .field("at_s", progress.at.as_secs())
             .field("ops_per_s", progress.since_last)
             .field("errors", progress.errors);
-        // Ignore errors: if standard output is closed, printing the final result reports that.
+        // Ignore errors: if standard output is closed, the error is reported when the final result
+        // is printed.
         let _ = context.output.object(object);
         return;
     }

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{Failure, Meter, Plan, Progress, Report, Workload, drive};
 
-/// Interval between samples of a session's age in the `hold` workload.
+/// In the `hold` workload, the interval between samples of how long ago a session was last renewed.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 
 /// Opens a session for each client, runs the `renew` or `hold` workload, and closes the sessions.
@@ -33,10 +33,12 @@ pub async fn run(
             }
         }
     };
-    // `--rate` applies only to `renew`. In `hold`, it would throttle the sampling and not the load.
+    // `--rate` applies only to `renew`. In `hold`, a rate would limit only the sampling, not the
+    // renewals.
     let rate = plan.rate.filter(|_| workload == Workload::Renew);
     let report = drive(&Plan { rate, ..plan.clone() }, worker, show).await;
-    // Ignore errors: a lost session is already in the report, and an unclosed one expires.
+    // Ignore errors: a lost session is already in the report, and a session that fails to close
+    // expires by itself.
     stream::iter(&sessions).for_each_concurrent(CALLS_AT_ONCE, async |session| drop(session.close().await)).await;
     Ok(report)
 }
@@ -53,7 +55,7 @@ async fn renew(session: &Session, meter: &Meter) {
 }
 
 /// Samples the age of a session's last renewal at a fixed interval. Each client needs only one
-/// timer, so that 100 000 clients leave the CPU to the cluster.
+/// timer, so that even 100 000 clients take little CPU time away from the cluster.
 async fn hold(session: &Session, number: usize, meter: &Meter) {
     // Stagger the clients' checks.
     let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
@@ -69,8 +71,8 @@ async fn hold(session: &Session, number: usize, meter: &Meter) {
     }
 }
 
-/// Returns the time since the last acknowledged renewal was sent. The client's lease lasts 99 % of
-/// the TTL, so the age is that time minus the remaining lease.
+/// Returns the time since the last acknowledged renewal was sent. The client counts its lease as 99
+/// % of the TTL from that send, so the result is 99 % of the TTL minus the remaining lease.
 fn age(session: &Session) -> Duration {
     session.ttl().mul_f64(0.99).saturating_sub(session.remaining())
 }

@@ -46,7 +46,8 @@ async fn watch(mut watcher: Watcher, begun: Begun, meter: Meter) {
     }
 }
 
-/// Writes keys, and records only failures. The watchers measure successful writes as they arrive.
+/// Writes keys, and records only failures. The latency of a successful write is recorded by the
+/// watchers, when its event arrives.
 async fn write(client: Client, dataset: Dataset, numbers: Numbers, begun: Begun, meter: Meter) {
     let mut value = dataset.value.clone();
     for number in numbers {

@@ -14,7 +14,7 @@ use super::server::Member;
 /// The superuser's role, in both etcd and the cluster.
 const ROOT: &str = "root";
 
-/// Whether etcd has users. Assumes that it does if the import isn't allowed to list them.
+/// Whether etcd has users. Returns true if the import isn't allowed to list the users.
 pub async fn has_users(etcd: &Member) -> bool {
     match etcd.auth().user_list(AuthUserListRequest {}).await {
         Ok(answer) => !answer.into_inner().users.is_empty(),
@@ -22,8 +22,8 @@ pub async fn has_users(etcd: &Member) -> bool {
     }
 }
 
-/// Copies etcd's roles with their permissions, and its users with their roles. The cluster keeps
-/// its existing users and roles.
+/// Copies etcd's roles, including their permissions, and etcd's users, including their role grants.
+/// The cluster keeps its existing users and roles.
 pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
     let here = |status: Status| ImportError::of("the cluster", &status);
     let roles = etcd.ask(async || etcd.auth().role_list(AuthRoleListRequest {}).await).await?.roles;
@@ -51,7 +51,7 @@ pub async fn copy(etcd: &Member, cluster: &Member, report: &Report) -> Result<()
     Ok(report.access(&users, roles.len())?)
 }
 
-/// Treats the error that a user or role already exists as success.
+/// Treats an "already exists" error for a user or role as success.
 fn new<T>(added: Result<Response<T>, Status>) -> Result<(), Status> {
     match added {
         Err(status) if !status.message().contains("already exists") => Err(status),

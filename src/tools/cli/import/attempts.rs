@@ -29,8 +29,8 @@ impl Retries {
         Self { is_switch, failures: 0, reported: String::new() }
     }
 
-    /// Handles a failed attempt. Returns true after a pause if the import should retry, false if
-    /// another import has taken over, and a failure if it must give up.
+    /// Handles a failed attempt. If the import should retry, pauses and returns true. If another
+    /// import has taken over, returns false. If the import must give up, returns the failure.
     pub async fn again(&mut self, error: ImportError, has_begun: bool, report: &Report) -> Result<bool, Failure> {
         self.failures += 1;
         match error {

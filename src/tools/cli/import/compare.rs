@@ -1,5 +1,5 @@
-//! Makes the cluster's keys equal to etcd's: reads both sides in key order, and writes the
-//! differences.
+//! Makes the cluster's keys equal to the keys in etcd: reads both sides in key order, and writes
+//! the differences.
 //!
 //! The result doesn't depend on earlier attempts, so an import can restart at any time.
 
@@ -16,8 +16,8 @@ use super::report::Compared;
 use super::server::Member;
 use super::writer::{Put, Writer, name_of_claim};
 
-/// Page size: about `PAGE_BYTES`, and at most `PAGE_KEYS_MAX` keys. For each page, etcd counts all
-/// remaining keys, so small pages are expensive.
+/// A page holds about `PAGE_BYTES`, and at most `PAGE_KEYS_MAX` keys. Pages are large because etcd
+/// counts all remaining keys for every page, which makes many small pages expensive.
 const PAGE_BYTES: usize = 4 << 20;
 const PAGE_KEYS_MAX: i64 = 10_000;
 const FIRST_PAGE_KEYS: i64 = 16;
@@ -53,10 +53,11 @@ impl Scope {
     }
 }
 
-/// Reads the keys of etcd or of the cluster page by page. Each page is read at the newest revision.
+/// Reads keys page by page, from etcd or from the cluster. Each page is read at the newest
+/// revision.
 struct Keys<'a> {
     member: &'a Member,
-    /// The range that remains after the last page.
+    /// The part of the range that hasn't been read yet.
     rest: Option<Scope>,
     read: VecDeque<KeyValue>,
     page: i64,
@@ -91,8 +92,8 @@ pub async fn compare(etcd: &Member, scope: &Scope, writer: &mut Writer<'_>) -> R
     let refused_before = writer.report.refusals();
     let mut done = Compared { revision, ..Compared::default() };
     let mut claims = Claims::default();
-    // Writes may be reordered during the comparison, because an incomplete copy matches no revision
-    // of etcd anyway.
+    // Writes may be reordered during the comparison, because an incomplete copy doesn't match
+    // etcd's state at any revision anyway.
     writer.keeps_order = false;
     let mut here = Keys::new(writer.cluster, scope.clone());
     let mut there = Keys::new(etcd, scope.clone());
@@ -150,8 +151,8 @@ impl Claims {
         self.0.entry(name).or_default().push((original, copy));
     }
 
-    /// Writes each lock's claims in queue order. The first claim that is out of place, and all
-    /// after it, are recreated.
+    /// Writes each lock's claims in queue order. If a claim is at the wrong position in the
+    /// cluster's queue, that claim and all later claims are recreated.
     async fn write(self, writer: &mut Writer<'_>) -> Result<u64, ImportError> {
         let mut written = 0;
         for mut queue in self.0.into_values() {

@@ -10,11 +10,12 @@ use crate::failure::Failure;
 /// The reason why an import stopped.
 #[derive(Debug)]
 pub enum ImportError {
-    /// A retry may succeed, for example after a member change, a compaction or a lease's expiry.
+    /// A retry may succeed, for example after a change of membership, a compaction or a lease's
+    /// expiry.
     Transient(String),
     /// The operator must fix the cause.
     Fatal(Failure),
-    /// Another import has taken over, and perhaps ended.
+    /// Another import has taken over, and may already have finished.
     Replaced,
 }
 
@@ -37,7 +38,8 @@ impl From<ringfence_client::Error> for ImportError {
 }
 
 impl ImportError {
-    /// Classifies a gRPC error as transient or fatal. `side` names its sender: etcd or the cluster.
+    /// Classifies a gRPC error as transient or fatal. `side` names the system that returned the
+    /// error: etcd or the cluster.
     pub fn of(side: &str, status: &Status) -> Self {
         let text = status.message();
         let said = || format!("{side} says: {}", cause(status));
@@ -60,8 +62,8 @@ impl ImportError {
                         .next("log in as a user that may do that; in etcd, users with the role root may do everything"),
                 )
             }
-            // Both are temporary: a lease expired before a key was bound to it, or etcd's token
-            // expired.
+            // Both errors are temporary: a lease expired before a key was bound to it, or etcd's
+            // token expired.
             Code::NotFound | Code::Unauthenticated => Self::Transient(said()),
             Code::Unavailable | Code::Unknown | Code::DeadlineExceeded | Code::Cancelled | Code::Internal => {
                 Self::Transient(said())

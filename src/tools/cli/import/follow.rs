@@ -17,17 +17,18 @@ use super::writer::Writer;
 use crate::exit;
 use crate::failure::Failure;
 
-/// Interval between checks of the watch's progress, and of whether another import has taken over.
+/// Interval between polls. Each poll checks the watch's progress, and whether another import has
+/// taken over.
 const POLL_PERIOD: Duration = Duration::from_secs(1);
 /// Maximum number of watch responses to batch before waiting for their changes to be written.
 const ANSWERS_MAX: usize = 1000;
 /// How long etcd's keys must stay unchanged before an import ends.
 const QUIET: Duration = Duration::from_secs(2);
 /// How long an import waits for the keys to stop changing. The leases of stopped clients expire
-/// meanwhile.
+/// during this time.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When to stop following.
+/// When to stop following etcd's changes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Until {
     /// Only when an error stops the import.
@@ -40,11 +41,11 @@ pub enum Until {
 struct Progress {
     /// All changes up to this revision are written.
     complete: i64,
-    /// etcd's newest revision at the last check, and at the one before.
+    /// etcd's newest revision as of the last poll, and as of the poll before that.
     newest: i64,
     newest_before: i64,
     changed: Instant,
-    /// When the copy first caught up.
+    /// When the copy first caught up with etcd.
     caught_up: Option<Instant>,
 }
 
@@ -87,8 +88,8 @@ pub async fn follow(
         ..WatchCreateRequest::default()
     }));
     let failed = |status| ImportError::of("etcd", &status);
-    // etcd cancels a watch whose token has expired. Counting the keys first renews the token if
-    // necessary.
+    // etcd cancels a watch whose token has expired. So count the keys first: that call renews the
+    // token if necessary.
     let (_, newest) = scope.count(etcd).await?;
     let mut answers = etcd.watch().watch(asked).await.map_err(failed)?.into_inner();
     let mut polls = interval(POLL_PERIOD);
@@ -158,7 +159,8 @@ async fn copy(answer: WatchResponse, writer: &mut Writer<'_>) -> Result<Copied, 
         return Err(ImportError::Transient(format!("etcd has ended the watch: {}", answer.cancel_reason)));
     }
     // Only a progress notification proves that all changes up to the header's revision have
-    // arrived. After events, or the watch's creation, earlier changes may still follow.
+    // arrived. In a response that has events or confirms the watch's creation, the header may be
+    // ahead of changes that are still to come.
     let is_progress = answer.events.is_empty() && !answer.created;
     let complete = answer.header.filter(|_| is_progress).map_or(0, |header| header.revision);
     let mut copied = Copied { complete, last: 0, changes: answer.events.len() as u64 };

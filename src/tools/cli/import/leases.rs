@@ -1,4 +1,5 @@
-//! Copies etcd's leases to the cluster with the same ids, and renews them while etcd's are alive.
+//! Copies etcd's leases to the cluster with the same ids, and renews each copy for as long as the
+//! original lease is alive in etcd.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,14 +16,15 @@ use tonic::Code;
 use super::error::ImportError;
 use super::server::Member;
 
-/// Interval between listings of etcd's leases. It is well below the shortest lease, which lasts two
-/// seconds.
+/// Interval between listings of etcd's leases. It is well below the shortest TTL of a lease, which
+/// is two seconds.
 const POLL_PERIOD: Duration = Duration::from_millis(600);
 /// Number of leases that are looked up concurrently.
 const ASKED_AT_ONCE: usize = 64;
 
-/// The leases that are copied from etcd to the cluster. The import never revokes a copy: it expires
-/// without renewals, and another import that has taken over may still need it.
+/// The leases that are copied from etcd to the cluster. The import never revokes a copied lease,
+/// because another import that has taken over may still need that lease. A copy that is no longer
+/// renewed expires by itself.
 pub struct Leases<'a> {
     etcd: &'a Member,
     cluster: &'a Member,
@@ -94,7 +96,7 @@ impl<'a> Leases<'a> {
         Ok(binding)
     }
 
-    /// Keeps copying new leases and renewing live ones. Returns only with an error.
+    /// Keeps copying new leases and renewing live ones. Returns only if an error occurs.
     pub async fn keep(&self) -> ImportError {
         loop {
             if let Err(error) = self.poll().await {
@@ -117,7 +119,8 @@ impl<'a> Leases<'a> {
         self.renew(false).await
     }
 
-    /// Renews the copied leases that are due, or with `all` every copied lease.
+    /// Renews the copied leases that are due for renewal. If `all` is true, renews every copied
+    /// lease.
     pub async fn renew(&self, all: bool) -> Result<(), ImportError> {
         let now = Instant::now();
         let is_due = |known: &LeaseState| matches!(known, LeaseState::Copied { due, .. } if all || *due <= now);

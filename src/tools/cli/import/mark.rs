@@ -12,11 +12,12 @@ use ringfence_etcd_proto::mvccpb::KeyValue;
 use super::error::ImportError;
 use super::server::Member;
 
-/// The marker key. It is deleted when the import ends, and never treated as one of etcd's keys.
+/// The marker key. The key is deleted when the import ends, and is never treated as a key copied
+/// from etcd.
 pub const KEY: &[u8] = b"ringfence-import";
 
-/// The revision at which this import wrote the marker key. If another import overwrites the key, it
-/// takes over, and the cluster refuses this import's writes.
+/// The revision at which this import wrote the marker key. If another import overwrites the key,
+/// that import takes over, and the cluster then refuses this import's writes.
 #[derive(Clone, Copy)]
 pub struct Mark(i64);
 
@@ -26,7 +27,7 @@ impl Mark {
         Ok(cluster.ask(async || cluster.kv().range(range.clone()).await).await?.kvs.pop())
     }
 
-    /// Writes the marker key, which takes over from any other import. `source` describes what is
+    /// Writes the marker key, and so takes over from any other import. `source` describes what is
     /// imported.
     pub async fn write(cluster: &Member, source: &str) -> Result<Self, ImportError> {
         let put = PutRequest {

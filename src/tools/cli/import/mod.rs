@@ -1,13 +1,17 @@
-//! Imports data from a running etcd or ZooKeeper.
+//! Imports data from a running etcd or ZooKeeper. The module `zookeeper` imports from ZooKeeper,
+//! and the rest of this file imports from etcd.
 //!
-//! `zookeeper` imports an ensemble's nodes. The rest of this file imports etcd.
+//! The etcd import uses etcd's API for both etcd and the cluster (`server`). That way leases keep
+//! their ids, and lock holders and waiters keep their order. The import works in these steps:
 //!
-//! The etcd import speaks etcd's API to both sides (`server`), so that leases keep their ids, and
-//! lock holders keep their places in the queue. It first advances the cluster's `revisions` above
-//! those of etcd. Then it compares all keys (`compare`), writes the differences (`writer`) and
-//! copies each change (`follow`), while it renews the copied `leases`. After a failure it compares
-//! again. A `mark` reserves the cluster's keys until the import ends, and lets one import take over
-//! from another.
+//! 1. It writes a marker key (`mark`), which reserves the cluster's keys until the import ends.
+//!    Another import can take over by overwriting the marker key.
+//! 2. It raises the cluster's revision above etcd's revision (`revisions`).
+//! 3. It compares all keys (`compare`), and writes the differences (`writer`).
+//! 4. It copies each later change (`follow`).
+//!
+//! Meanwhile the import renews the copied leases (`leases`). After a failure, it compares all keys
+//! again.
 
 mod access;
 mod attempts;
@@ -90,7 +94,7 @@ struct Import {
 
 impl Import {
     /// Makes one attempt: compares all keys, and then follows etcd's changes. Returns `Ok` only
-    /// after a switch.
+    /// after `--switch` has completed the import.
     async fn attempt(&self, mark: &mut Option<Mark>) -> Result<(), ImportError> {
         let (etcd, cluster) = (self.etcd.connect().await?, self.cluster.connect().await?);
         let mark = match *mark {
@@ -121,7 +125,7 @@ impl Import {
     }
 
     /// Writes the marker key that reserves the cluster's keys. Fails if clients or another import
-    /// already own them.
+    /// already own those keys.
     async fn begin(&self, etcd: &Member, cluster: &Member) -> Result<Mark, ImportError> {
         let source = Object::new().field("from", format!("{:016x}", etcd.cluster));
         let source = source.bytes("prefix", self.args.prefix.as_bytes()).to_line();

@@ -12,7 +12,8 @@ use crate::output::{Object, Output, escape};
 /// The result of a comparison.
 #[derive(Default, Clone, Copy)]
 pub struct Compared {
-    /// etcd's revision before the first key was read. Later changes may be missing.
+    /// etcd's revision before the first key was read. Changes after this revision may be missing
+    /// from the copy.
     pub revision: i64,
     /// The number of etcd's keys that the cluster has now.
     pub keys: u64,
@@ -22,11 +23,11 @@ pub struct Compared {
     pub refused: u64,
 }
 
-/// Intervals between updates of the terminal's progress line, and between permanent log lines.
+/// How often the terminal's progress line is redrawn, and how often a permanent log line is
+/// printed.
 const PROGRESS_PERIOD: Duration = Duration::from_millis(200);
 const LINE_PERIOD: Duration = Duration::from_secs(10);
-/// Maximum number of refused keys that the report remembers, so that it prints each of them only
-/// once.
+/// Maximum number of refused keys that the report remembers, in order to print each key only once.
 const REFUSED_MAX: usize = 10_000;
 /// Maximum bytes of a refused key to show in text output.
 const SHOWN_MAX: usize = 200;
@@ -69,7 +70,7 @@ impl Report {
         self.output.either(object, || format!("copying from {endpoint} (etcd {})", escape(version.as_bytes())))
     }
 
-    /// Reports, once, something that the import doesn't copy at all.
+    /// Reports something that the import doesn't copy at all. Each message is printed only once.
     pub fn left_out(&self, what: &str) -> Result<(), Failure> {
         if !self.state.borrow_mut().left_out.insert(what.to_owned()) {
             return Ok(());
@@ -121,7 +122,7 @@ impl Report {
         self.state.borrow().refusals
     }
 
-    /// Reports copied changes, the last of them at `revision`. `newest` is etcd's last known
+    /// Reports that `changes` changes were copied, up to `revision`. `newest` is etcd's last known
     /// revision.
     pub fn followed(&self, revision: i64, newest: i64, changes: u64) -> Result<(), ImportError> {
         let mut state = self.state.borrow_mut();
@@ -142,7 +143,7 @@ impl Report {
         Ok(())
     }
 
-    /// Reports, once, that the cluster refuses this key.
+    /// Reports that the cluster refuses this key. Each key is reported only once.
     pub fn refused(&self, key: &[u8], why: &str) -> Result<(), ImportError> {
         let state = &mut *self.state.borrow_mut();
         state.refusals += 1;

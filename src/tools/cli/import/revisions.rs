@@ -1,8 +1,9 @@
-//! Keeps the cluster's revisions above those of etcd.
+//! Raises the cluster's revision above etcd's revision.
 //!
-//! Programs remember etcd's revisions: they resume watches from them, and compare fencing tokens.
-//! So the cluster's writes must have higher revisions. Earlier history is compacted, so a program
-//! that watches from there gets a compaction error and reads the current state.
+//! Programs remember revisions from etcd, to resume watches and to compare fencing tokens. So new
+//! writes in the cluster must get higher revisions than any write in etcd. The skipped revisions
+//! count as compacted. A program that resumes a watch from one of them gets a compaction error, and
+//! then rereads the current state.
 
 use ringfence_client::{Client, Error};
 
@@ -10,13 +11,15 @@ use super::error::ImportError;
 use super::report::Report;
 use super::server::Member;
 
-/// How many revisions the cluster is put ahead of etcd when an import begins. At a thousand changes
-/// a second, etcd needs ten days to catch up.
+/// When an import begins, it sets the cluster's revision this far ahead of etcd's revision. At a
+/// thousand changes a second, etcd needs ten days to catch up.
 const AHEAD: i64 = 1_000_000_000;
-/// A later import doesn't advance the cluster again if it is still this many revisions ahead.
+/// A later import doesn't raise the cluster's revision again if the cluster is still this many
+/// revisions ahead of etcd.
 const AHEAD_MIN: i64 = AHEAD / 2;
 
-/// Advances the cluster's revision beyond etcd's, unless it is already far enough ahead.
+/// Raises the cluster's revision above etcd's revision, unless the cluster is already far enough
+/// ahead.
 pub async fn advance(client: &Client, etcd: &Member, cluster: &Member, report: &Report) -> Result<(), ImportError> {
     let (theirs, ours) = (etcd.revision().await?, cluster.revision().await?);
     let least = theirs.saturating_add(AHEAD_MIN);

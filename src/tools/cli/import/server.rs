@@ -102,8 +102,8 @@ impl Member {
         answer.map(Response::into_inner).map_err(|status| ImportError::of(self.side, &status))
     }
 
-    /// Gets a new token unless another call already has. Returns whether the current token differs
-    /// from `used`.
+    /// Gets a new token unless another call has already done so. Returns whether the current token
+    /// differs from `used`.
     async fn renew_token(&self, used: &Token) -> Result<bool, ImportError> {
         let _login = self.login.lock().await;
         if self.token.token() == *used {
@@ -140,8 +140,8 @@ fn is_about_token(status: &Status) -> bool {
 }
 
 impl Server {
-    /// Connects to the first member that answers and knows a leader. If there is none, the error
-    /// lists each member's failure.
+    /// Connects to the first member that answers and knows a leader. If there is no such member,
+    /// the error lists each member's failure.
     pub async fn connect(&self) -> Result<Member, ImportError> {
         let mut said = Vec::new();
         for endpoint in &self.endpoints {

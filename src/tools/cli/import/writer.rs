@@ -17,11 +17,12 @@ use super::mark::Mark;
 use super::report::Report;
 use super::server::Member;
 
-/// Limits of one transaction: its number of operations, and the size after which it takes no more.
+/// Limits for one transaction: the maximum number of operations, and the size at which the writer
+/// stops adding operations.
 const OPS_MAX: usize = 128;
 const BYTES_MAX: usize = 1 << 20;
 
-/// Maximum number of transactions in flight, while their order doesn't matter.
+/// Maximum number of transactions in flight when the order of the writes doesn't matter.
 const UNDERWAY_MAX: usize = 8;
 
 /// The cluster's maximum key length. In etcd, a key may be as long as a whole request.
@@ -43,7 +44,8 @@ pub struct Writer<'a> {
 
 /// The outcome of a put.
 pub enum Put {
-    /// The put is accepted. It is written, or reported as refused, in order with earlier changes.
+    /// The writer has queued the put. The put is later written, or reported as refused, in order
+    /// with earlier changes.
     Given,
     /// The key's lease has just expired in etcd, so there is nothing to write.
     Gone,
@@ -84,7 +86,8 @@ impl<'a> Writer<'a> {
             self.add(from.key, Op::RequestPut(put), bytes).await?;
             return Ok(Put::Given);
         }
-        // A lock's claims queue by revision, so write each claim in a transaction of its own.
+        // A lock's queue is ordered by revision, so write each claim in a separate transaction to
+        // keep the order.
         self.flush().await?;
         self.add(from.key, joining(put), bytes).await?;
         self.flush().await?;
@@ -110,7 +113,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Sends the batched transaction, while earlier transactions may still be in flight.
+    /// Sends the batched transaction. Earlier transactions may still be in flight.
     async fn begin(&mut self) -> Result<(), ImportError> {
         let Pending { ops, keys, .. } = std::mem::take(&mut self.pending);
         if ops.is_empty() {
@@ -148,8 +151,8 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Writes these operations in one transaction. If the cluster refuses it, writes them one by one,
-/// and reports the refused keys.
+/// Writes these operations in one transaction. If the cluster refuses the transaction, writes the
+/// operations one by one, and reports the refused keys.
 async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> Result<(), ImportError> {
     match mark.guard(cluster, ops.clone()).await {
         Ok(true) => return Ok(()),
@@ -160,8 +163,8 @@ async fn write(cluster: &Member, mark: Mark, report: &Report, ops: Vec<Op>) -> R
         }
         Err(_) => {}
     }
-    // The cluster refuses at least one operation. Write them one by one, so that the others
-    // succeed.
+    // The cluster refuses at least one operation. Write the operations one by one, so that the
+    // acceptable ones succeed.
     for op in ops {
         let key = key(&op);
         match mark.guard(cluster, vec![op]).await {
@@ -188,8 +191,8 @@ fn key(op: &Op) -> Bytes {
     }
 }
 
-/// Whether the key is a claim on one of etcd's locks: it is named `NAME/LEASE`, and is bound to
-/// that lease.
+/// Whether the key is a claim on one of etcd's locks. Such a key is named `NAME/LEASE`, and is
+/// bound to that lease.
 pub fn is_claim(kv: &KeyValue) -> bool {
     name_of_claim(kv).is_some()
 }
@@ -200,7 +203,8 @@ pub fn name_of_claim(kv: &KeyValue) -> Option<Bytes> {
     (kv.key[slash + 1..] == *format!("{:x}", kv.lease).as_bytes()).then(|| kv.key.slice(..slash))
 }
 
-/// Puts a claim as etcd's clients do, so that a new claim joins the lock's queue.
+/// Wraps a claim's put in the kind of transaction that etcd's lock clients send, so that the
+/// cluster adds a new claim to the lock's queue.
 fn joining(put: PutRequest) -> Op {
     let absent = Compare {
         result: CompareResult::Equal.into(),

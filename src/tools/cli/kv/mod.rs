@@ -1,4 +1,5 @@
-//! Keys: put, get, delete, history, txn, compact. Listing has its own file, [`crate::kv_list`].
+//! `ringfence kv` and its subcommands `put`, `get`, `delete`, `history`, `txn` and `compact`.
+//! `kv list` is in [`crate::kv_list`].
 
 mod common;
 mod sweep;
@@ -78,7 +79,8 @@ async fn put(context: &Context, args: PutArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Formats a put's result: the revision, or a sequential key alone on its line for shell scripts.
+/// Formats a put's result. Normally prints the revision. For a sequential put, prints only the
+/// resulting key on the first line, so that shell scripts can use it.
 fn put_line(result: &PutResult, sequential: bool) -> String {
     let mut line = if sequential { escape(&result.key) } else { format!("revision {}", result.revision) };
     if let Some(prev) = &result.prev {

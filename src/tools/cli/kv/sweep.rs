@@ -1,9 +1,11 @@
-//! Deletes a key range in several transactions, if the cluster refuses to delete it at once.
+//! Deletes a key range in several transactions (a *sweep*), if the cluster refuses to delete the
+//! range in one request.
 //!
-//! That happens if the range contains claims, which only their lock or election may delete, or if
-//! it has too many ZooKeeper nodes for one deletion. The sweep goes from the last key backwards,
-//! because children sort after their parents, and the cluster doesn't delete a node that still has
-//! children.
+//! The cluster refuses if the range contains claims, because only a claim's lock or election may
+//! delete it. The cluster also refuses if the range has too many ZooKeeper nodes for one deletion.
+//!
+//! The sweep works backwards from the last key, because children sort after their parents, and the
+//! cluster doesn't delete a node that still has children.
 
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
@@ -34,7 +36,7 @@ fn is_in_tree((from, end): &Span) -> bool {
 }
 
 /// Deletes all keys in the range except claims. Returns the deleted keys, and the number of claims
-/// that stay.
+/// that were left in place.
 pub async fn sweep(
     context: &Context,
     span: Span,
@@ -81,7 +83,7 @@ pub async fn sweep(
     }
 }
 
-/// Adds to a failure how many keys the command's earlier transactions deleted.
+/// Extends a failure's message with the number of keys that the sweep had already deleted.
 fn after_some(mut failure: Failure, deleted: u64) -> Failure {
     if deleted > 0 {
         failure.message += &format!(" ({deleted} keys were deleted before that)");
@@ -89,8 +91,9 @@ fn after_some(mut failure: Failure, deleted: u64) -> Failure {
     failure
 }
 
-/// Returns the first key of the part of the range to delete next, and that part's claims in
-/// descending order. Only ZooKeeper's tree is split into parts; any other range is one part.
+/// Chooses the part of the range to delete next. Returns that part's first key, and the claims in
+/// that part in descending order. Only a range in ZooKeeper's tree is split into parts; any other
+/// range is handled as a whole.
 async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8>>), Failure> {
     let (is_paged, (start, mut end), mut claims) = (is_in_tree(&span), span, Vec::new());
     loop {
@@ -105,8 +108,8 @@ async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8
     }
 }
 
-/// Returns the ranges between the claims, which must be in descending order, and the lowest key
-/// that those ranges reach. It returns at most as many ranges as fit in one transaction.
+/// Returns the ranges between the claims, as many as fit in one transaction, and the lowest key
+/// that the sweep has reached with those ranges. `claims` must be in descending order.
 fn between(claims: &[Vec<u8>], (from, mut end): Span) -> (Vec<Span>, Vec<u8>) {
     let mut spans = Vec::new();
     for claim in claims {
@@ -146,7 +149,7 @@ mod tests {
         let (spans, rest) = between(&keys(&["a/5", "a/3"]), span("a/", "a0"));
         assert_eq!(spans, [span("a/5\0", "a0"), span("a/3\0", "a/5"), span("a/", "a/3")]);
         assert_eq!(rest, b"a/");
-        // A claim at both ends of the range leaves no gap to delete.
+        // If the range's only key is a claim, there is nothing to delete.
         assert_eq!(between(&keys(&["a/"]), span("a/", "a/\0")), (Vec::new(), b"a/".to_vec()));
     }
 

@@ -41,8 +41,8 @@ impl Verb {
     }
 }
 
-/// Sends the request for each selected run. If it fails for one run, the other runs still get
-/// theirs.
+/// Sends the request for each selected run. A failure for one run doesn't stop the requests for the
+/// other runs.
 pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
     let (output, name, asked) = (context.output, args.name.as_str(), verb.as_str());
     let reason = args.reason.as_deref().or((verb == Verb::Undo).then_some("an operator undid it"));
@@ -61,7 +61,7 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
     }
     let (runs, is_single) = (&runs, args.ids.len() == 1);
     // If the saga has no worker, each request takes the lock of its run's share, and two requests
-    // for the same share would conflict. So send them one at a time.
+    // for the same share would conflict. So send the requests one at a time.
     let at_once = if is_single || runs.workers().await?.is_empty() { 1 } else { AT_ONCE };
     let mut answers = stream::iter(&ids).map(|id| async move { (id, verb.send(runs, id).await) }).buffered(at_once);
     let mut refused = 0;
@@ -93,7 +93,7 @@ pub async fn run(context: &Context, verb: Verb, args: AskArgs) -> Done {
 async fn select(runs: &Runs, verb: Verb, args: &AskArgs) -> Result<Vec<String>, Error> {
     let mut open = runs.open().await?;
     open.retain(|run| {
-        // A run that no worker has taken has no step to retry or skip.
+        // A run that no worker has started yet has no current step to retry or skip.
         let can_obey = verb == Verb::Undo || run.state != RunState::Waiting;
         // A retry cancels the call in flight, so don't retry a healthy run.
         let needs_it = verb != Verb::Retry || run.error.is_some();

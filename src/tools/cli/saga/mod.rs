@@ -1,5 +1,5 @@
-//! Sagas: start, signal, list and show runs. `ask` retries, skips and undoes them, `work` is the
-//! worker, and `shown` formats runs for output.
+//! `ringfence saga`. This file starts, signals, lists and shows runs. The module `ask` retries,
+//! skips and undoes runs, `work` runs a worker, and `shown` formats runs for output.
 
 mod ask;
 mod file;

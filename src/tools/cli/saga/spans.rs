@@ -1,7 +1,7 @@
 //! Sends a worker's spans to a collector, with OTLP over gRPC.
 //!
-//! Spans wait in a bounded queue. If it is full or the collector fails, they are dropped, so that
-//! no run waits for a collector.
+//! Spans wait in a bounded queue. If the queue is full or the collector fails, spans are dropped,
+//! so that no run waits for the collector.
 
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -46,7 +46,7 @@ fn variable(name: &str) -> Option<String> {
     typed::variable(name).map(|value| values::bare(&value).to_owned()).filter(|value| !value.is_empty())
 }
 
-/// Begins to export, if the option or the environment names a collector.
+/// Starts exporting spans, if `option` or the environment names a collector.
 pub fn start(saga: &str, option: Option<&str>) -> Result<Option<(Spans, Export)>, String> {
     let is = |name, value: &str| variable(name).is_some_and(|given| given.eq_ignore_ascii_case(value));
     let is_off = is("OTEL_SDK_DISABLED", "true") || is("OTEL_TRACES_EXPORTER", "none");
@@ -106,7 +106,7 @@ impl Export {
 }
 
 impl Spans {
-    /// Queues a span for a step's attempt, or the parent span of a whole run.
+    /// Queues a span. The span covers either one attempt at a step, or a whole run.
     pub fn add(&self, report: Report<'_>) {
         let now = SystemTime::now();
         let span = match report {

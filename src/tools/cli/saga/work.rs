@@ -75,7 +75,7 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
 }
 
 /// Serves the metrics in the background. Returns the bound address, which differs from the given
-/// one for port 0.
+/// address if the given port is 0.
 async fn serve(metrics: &Arc<Metrics>, address: &str) -> Result<String, Failure> {
     let failed = |error| {
         Failure::io(&format!("--admin {address:?}"), &error)
@@ -117,7 +117,7 @@ async fn join(context: &Context, definition: &Definition, saga: Saga<Caller, Dat
 }
 
 /// Logs when the worker starts or stops waiting for the cluster. Returns the error if the worker
-/// fails for good.
+/// fails permanently.
 async fn supervise(output: Output, worker: &Worker, metrics: &Metrics) -> Error {
     let mut reported = None;
     loop {

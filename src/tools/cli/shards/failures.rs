@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 /// A share counts as failing after this many failures in a row.
 const FAILURES_MIN: u32 = 3;
-/// A command that has run this long counts as working, whatever its exit code.
+/// A command that has run this long counts as working, even if it later exits with an error.
 const WORKING_TIME: Duration = Duration::from_secs(120);
 
 /// The recent failures of each share that this process owns.
@@ -21,7 +21,7 @@ struct Streak {
     why: String,
 }
 
-/// Counts the failures of one share, until it is dropped.
+/// Counts the failures of one share. Dropping the tally forgets the share's failures.
 pub struct Tally<'a> {
     failures: &'a Failures,
     share: u32,

@@ -24,15 +24,16 @@ use crate::run::{Ended, run_in_background};
 use crate::signals::{Signals, asks_to_end};
 use crate::{become_command, exit, hold, owner, surroundings};
 
-/// Bounds of the backoff before a command is restarted. It doubles while the command keeps exiting
-/// early.
+/// The shortest and longest pause before a command is restarted. The pause doubles each time the
+/// command exits early.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// A share that moves is released only this long after `--grace` has passed, so that its command is
-/// killed before the next owner starts.
+/// When a share moves to another process, it is released at the latest this long after `--grace`
+/// has passed. The extra time lets this process kill the share's command before the next owner
+/// starts.
 const KILL_TIME: Duration = Duration::from_secs(5);
-/// The backoff during which a machine whose commands keep failing takes no shares. It doubles from
-/// the minimum to the maximum.
+/// The shortest and longest time for which a machine takes no shares after its commands have kept
+/// failing. The time doubles with each repeat.
 const REST_MIN: Duration = Duration::from_secs(30);
 const REST_MAX: Duration = Duration::from_secs(600);
 /// Interval at which a failing machine checks whether other processes can take its shares.
@@ -91,8 +92,8 @@ async fn rest(context: &Context, args: &ShardsRunArgs, reason: &str) {
     }
 }
 
-/// Waits until all of this process's commands keep failing while another process could take their
-/// shares.
+/// Waits until all of this process's commands keep failing, and another process is available to
+/// take over the shares.
 async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
     loop {
         sleep(POLL_PERIOD).await;
@@ -104,8 +105,8 @@ async fn broken(context: &Context, name: &str, failures: &Failures) -> String {
     }
 }
 
-/// Runs a command for each owned share. Returns after a termination signal, or with the reason if
-/// all commands keep failing.
+/// Runs a command for each owned share. Returns after a termination signal. Also returns if all
+/// commands keep failing, and then gives the reason.
 async fn take_shares(
     context: &Context,
     args: &ShardsRunArgs,
@@ -147,8 +148,8 @@ struct Commands {
     variables: Vec<(&'static str, String)>,
     output: Output,
     signals: broadcast::Sender<Signal>,
-    /// One mutex for each share, locked while its command runs. This process may regain a lost
-    /// share before the old command has exited.
+    /// One mutex for each share, locked while the share's command runs. The mutex is needed because
+    /// this process may regain a lost share before the old command has exited.
     running: Vec<Mutex<()>>,
     failures: Failures,
 }
@@ -165,8 +166,8 @@ impl Commands {
     }
 
     /// Runs a share's command. `Shards` drops this future when the share is lost. Stopping a
-    /// process takes time, so a spawned task runs the command, and learns of the loss when the
-    /// sender is dropped.
+    /// process takes time, so the command runs in a spawned task, which outlives this future. The
+    /// task learns of the loss when the `oneshot` sender is dropped.
     async fn own(self: Arc<Self>, share: Share) {
         let (_owned, lost) = oneshot::channel();
         let _ = tokio::spawn(self.keep_running(share, lost)).await;
@@ -222,7 +223,7 @@ struct Row {
 async fn show(context: &Context, name: &str) -> Done {
     let info = Shards::describe(&context.client, name).await?;
     // Ignore errors: a session may have just ended, or be hidden from this user. The table then
-    // shows only its id.
+    // shows only the session's id.
     let describe = async |id: u64| (id, context.client.sessions().describe(id).await.ok());
     let ids = info.members.iter().copied().chain(info.resting.iter().map(|resting| resting.session));
     let sessions: BTreeMap<_, _> = stream::iter(ids).map(describe).buffer_unordered(16).collect().await;

@@ -24,8 +24,8 @@ struct Handler {
     stream: Option<String>,
     variables: Vec<(&'static str, String)>,
     signals: broadcast::Sender<Signal>,
-    /// Locked while a command runs. A command that has timed out may still be in its grace period
-    /// when the next event arrives.
+    /// Locked while a command runs. The mutex is needed because a command that has timed out may
+    /// still be in its grace period when the next event arrives.
     running: Arc<Mutex<()>>,
 }
 
@@ -71,9 +71,9 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
 }
 
 impl Handler {
-    /// Runs the command for one event. The consumer drops this future at its time limit, or when it
-    /// loses its lock. Stopping a process takes time, so a spawned task runs the command, and stops
-    /// it when the sender is dropped.
+    /// Runs the command for one event. The consumer drops this future when the time limit passes or
+    /// the lock is lost. Stopping a process takes time, so the command runs in a spawned task,
+    /// which outlives this future. The task stops the command when the `oneshot` sender is dropped.
     async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
         if self.stream.as_ref().is_some_and(|stream| stream != event.stream()) {
             return Ok(());

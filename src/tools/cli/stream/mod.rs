@@ -1,4 +1,4 @@
-//! `ringfence stream`: appends, reads and follows events, and manages the parked ones.
+//! `ringfence stream`: appends, reads and follows events, and manages parked events.
 
 mod consumer;
 mod lines;
@@ -84,8 +84,8 @@ async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {
     let mut next = args.from.unwrap_or(1).max(1);
     while next <= last {
         let events = streams.read(&args.stream, next).await?;
-        // Fail if events are missing: a state computed from only some of them would be silently
-        // wrong.
+        // Fail if events are missing: a state computed from only some of the events would be
+        // silently wrong.
         let found = events.first().map(RecordedEvent::version);
         if found != Some(next) {
             let message = format!("version {next} of the stream {:?} was deleted", args.stream);

@@ -1,4 +1,4 @@
-//! Tests the kit with the real server. `stops.rs` is the manual's example.
+//! Tests the test kit against the real server. `stops.rs` is the manual's example.
 
 mod stops;
 

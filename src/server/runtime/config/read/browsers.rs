@@ -5,14 +5,14 @@ use ringfence_input::address;
 use super::Reader;
 
 impl Reader<'_> {
-    /// Host names, separated by commas or blanks.
+    /// Reads host names, separated by commas or spaces.
     pub fn names(&mut self, key: &str) -> Option<Vec<String>> {
         self.list(key, "host names without ports, separated by commas, such as ringfence.example.org", |name| {
             address::check(&format!("{name}:1")).is_ok()
         })
     }
 
-    /// Origins as browsers send them, separated by commas or blanks.
+    /// Reads origins in the form that browsers send, separated by commas or spaces.
     pub fn origins(&mut self, key: &str) -> Option<Vec<String>> {
         self.list(
             key,
@@ -28,7 +28,8 @@ impl Reader<'_> {
         )
     }
 
-    /// Reads a list in lower case, as browsers send it, and strips trailing slashes.
+    /// Reads a list. Converts each item to lower case and strips trailing slashes, to match what
+    /// browsers send.
     pub(super) fn list(&mut self, key: &str, form: &str, is_good: impl Fn(&str) -> bool) -> Option<Vec<String>> {
         let text = self.text(key, form)?;
         let parts = text.split([',', ';', ' ']).map(|part| part.trim().trim_end_matches('/').to_ascii_lowercase());

@@ -1,7 +1,8 @@
-//! Resolves the data directory: the normalized path, unless the path as typed already holds data.
+//! Chooses the data directory. Normally that is the configured path with quotes removed and `~`
+//! expanded. But if the literal path already contains data, the literal path is used.
 //!
-//! Earlier versions took `"/data"` literally, with its quotes, and `~/rf` as a directory below one
-//! named `~`. An upgrade must not start with an empty cluster.
+//! Earlier releases took paths literally: `"/data"` included the quotes, and `~/rf` was inside a
+//! directory named `~`. After an upgrade, such a member must still find its data.
 
 use std::{
     fs,

@@ -27,7 +27,8 @@ use super::{
 /// Largest node id: ids fit into signed 64 bits.
 pub const NODE_ID_MAX: u64 = i64::MAX as u64;
 
-/// Reads typed values, and collects their problems. An invalid value reads as absent.
+/// Reads typed values, and collects their problems. For an invalid value, a method records the
+/// problem and returns `None`.
 pub struct Reader<'a> {
     /// The given values.
     pub values: &'a Values,
@@ -41,7 +42,7 @@ impl<'a> Reader<'a> {
         Self { values, problems: Problems::default() }
     }
 
-    /// Notes that a key must be given.
+    /// Records that a required key is missing.
     pub fn missing(&mut self, key: &str, what: &str) {
         if self.problems.is_empty()
             && let Some(emptiness) = self.values.emptiness()
@@ -54,7 +55,7 @@ impl<'a> Reader<'a> {
             .general(format!("{key} is missing; it must be {what} (in the file, by --{flag}, or in {variable})"));
     }
 
-    /// Notes that a value isn't acceptable.
+    /// Records that a key's value is invalid.
     pub fn bad(&mut self, key: &str, what: impl std::fmt::Display) {
         self.problems.at(&self.values.origin(key), key, what);
     }
@@ -148,8 +149,9 @@ impl<'a> Reader<'a> {
         Some(name.to_owned())
     }
 
-    /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. If any of them is set, the
-    /// certificate and the key are required, and so is the CA if `with_ca` is true.
+    /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. If any of those settings is
+    /// given, the certificate and the private key are required. With `with_ca`, the CA is required
+    /// too.
     pub fn tls(&mut self, port: &str, with_ca: bool) -> Option<TlsFiles> {
         let keys = ["cert", "key", "ca"].map(|part| format!("{port}_tls_{part}"));
         let given = keys.each_ref().map(|key| self.values.get(key).is_some());
@@ -209,8 +211,8 @@ impl<'a> Reader<'a> {
     pub fn log_level(&mut self) -> Option<String> {
         const FORM: &str = "error, warn, info, debug, trace, off, or directives such as info,ringfence_server=debug";
         let level = self.text("log_level", FORM)?;
-        // Refuse a single word that isn't a level. It would parse as a module's name, and nothing
-        // would be logged.
+        // Refuse a single word that isn't a level. The word would be parsed as a module's name, and
+        // nothing would be logged.
         let lone = level.bytes().all(|byte| byte.is_ascii_alphanumeric());
         let known = ["error", "warn", "info", "debug", "trace", "off"].contains(&level.to_ascii_lowercase().as_str());
         let of_modules = |targets: Targets| targets.iter().all(|(target, _)| is_module(target));
@@ -221,8 +223,8 @@ impl<'a> Reader<'a> {
         Some(level.to_owned())
     }
 
-    /// Reads the founding members: `1=client/peer,2=client/peer`, or in a file also a list of
-    /// tables.
+    /// Reads the founding members: `1=client/peer,2=client/peer`. A configuration file may use a
+    /// list of tables instead.
     pub fn members(&mut self) -> Option<Vec<Member>> {
         let (value, origin) = self.values.get("members")?;
         match value {
@@ -250,7 +252,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads the ids of the founding members that the others shouldn't wait for.
+    /// Reads the ids of the founding members that the other founders shouldn't wait for.
     pub fn found_without(&mut self) -> Option<BTreeSet<u64>> {
         const FORM: &str = "the ids of founders that never ran, separated by commas, such as 3";
         let key = "found_without";

@@ -13,15 +13,15 @@ use tokio::time::timeout;
 
 use crate::import::error::ImportError;
 
-/// The session timeout, which is ZooKeeper's default maximum. It must be long, because the import
-/// sends no pings while it waits for the cluster.
+/// The session timeout, which is ZooKeeper's default maximum. The timeout must be long, because the
+/// import sends no pings while it waits for the cluster.
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Maximum size of a reply. It is large because a list of children always comes in one reply.
 const REPLY_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of changed paths to remember. With more changes, the import walks the whole tree
-/// instead, which then costs no more.
+/// Maximum number of changed paths to remember. If more paths change, the import walks the whole
+/// tree instead, which at that point is no more expensive.
 const CHANGED_MAX: usize = 1_000_000;
 
 /// A response, or ZooKeeper's error code.
@@ -34,7 +34,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 pub struct Dialer {
     pub hosts: Vec<String>,
     pub tls: Option<Connector>,
-    /// `user:password`, for the scheme `digest`.
+    /// The `user:password` pairs for the `digest` authentication scheme.
     pub logins: Vec<String>,
 }
 
@@ -99,7 +99,8 @@ impl Connection {
         Ok(self.ask_all(&[request]).await?.pop().unwrap_or(Err(code::SYSTEM)))
     }
 
-    /// Returns the paths of the events since the last call, or `None` if there were too many.
+    /// Returns the paths that watch events have reported since the last call, or `None` if there
+    /// were too many paths to remember.
     pub fn take_changed(&mut self) -> Option<BTreeSet<String>> {
         self.changed.replace(BTreeSet::new())
     }

@@ -1,8 +1,8 @@
-//! Makes the cluster's nodes equal to the source's.
+//! Makes the cluster's nodes equal to the nodes in the source ensemble.
 //!
-//! A visit reads a node's ACL and counters first, and its data only if they differ from the last
-//! visit. The cluster compares each node that it receives with its own copy, and writes it only if
-//! they differ.
+//! To *visit* a node, the import first reads the node's ACL and counters. It reads the node's data
+//! only if those counters have changed since the last visit. The cluster compares each node that it
+//! receives with its stored copy, and writes the node only if the two differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -17,9 +17,11 @@ use super::source::{Source, Unread};
 use crate::import::error::ImportError;
 use crate::import::report::Report;
 
-/// Maximum bytes of node data in one request to the cluster, and in flight from the source.
+/// Maximum bytes of node data in one request to the cluster. The same limit applies to the data
+/// requested from the source at once.
 const DATA_BYTES_MAX: i64 = 1 << 20;
-/// Maximum number of child names in flight from the source, unless a single node has more.
+/// Maximum number of child names to request from the source at once. A single node with more
+/// children is still read in one request.
 const NAMES_MAX: i64 = 20_000;
 /// Maximum number of deletions in one transaction.
 const DELETIONS_MAX: usize = 128;
@@ -38,7 +40,8 @@ pub struct Counts {
     pub refused: u64,
     /// The first few ephemeral nodes, each with its session.
     pub held: Vec<(String, i64)>,
-    /// The number of nodes at or below which the walk couldn't check for ephemeral nodes.
+    /// The number of nodes that the walk couldn't check. Each of them may be an ephemeral node, or
+    /// have ephemeral nodes below it.
     pub unchecked: u64,
     /// The paths of the first few unchecked nodes.
     pub unchecked_paths: Vec<String>,
@@ -57,8 +60,8 @@ impl Counts {
     }
 }
 
-/// A node's `mzxid`, ACL version and child counter. It changes whenever anything that the import
-/// copies changes.
+/// A node's `mzxid`, ACL version and child counter. Any change to the parts of a node that the
+/// import copies also changes this stamp.
 type Stamp = (i64, i32, u32);
 
 fn stamp(stat: &Stat) -> Stamp {
@@ -117,7 +120,7 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Visits every node, and deletes those that only the cluster has.
+    /// Visits every node, and deletes the nodes that exist in the cluster but not in the source.
     pub async fn walk(&mut self) -> Result<Counts, ImportError> {
         self.walk += 1;
         self.counts.zxid = self.source.sync().await?;
@@ -143,7 +146,8 @@ impl<'a> Copier<'a> {
         self.finish().await
     }
 
-    /// Visits nodes that have changed, and their parents, whose counters change with them.
+    /// Visits the nodes that have changed. Also visits their parents, because creating or deleting
+    /// a child changes the parent's counters.
     pub async fn update(&mut self, changed: BTreeSet<String>) -> Result<Counts, ImportError> {
         let mut by_depth = BTreeMap::<usize, BTreeSet<&str>>::new();
         let paths = changed.iter().flat_map(|path| nodes::parent(path).into_iter().chain([path.as_str()]));
@@ -152,8 +156,8 @@ impl<'a> Copier<'a> {
         }
         for paths in by_depth.into_values() {
             // Skip nodes whose parent the cluster lacks. Such a parent was refused, or was created
-            // after the last visit. In the second case, events for it and its children are on their
-            // way.
+            // after the last visit. In the second case, watch events for that parent and its
+            // children will arrive later.
             let has_parent = |path: &str| nodes::parent(path).is_some_and(|parent| self.stored.contains_key(parent));
             let paths = paths.into_iter().filter(|path| *path == self.root || has_parent(path));
             for batch in Vec::from_iter(paths.map(str::to_owned)).chunks(self.source.batch()) {
@@ -213,8 +217,8 @@ impl<'a> Copier<'a> {
         let reads = self.source.data(group.iter().map(|(path, ..)| path)).await?;
         for (read, (path, acl, first)) in reads.into_iter().zip(group) {
             match read {
-                // Keep the stamp from the first read. If the node changed between the two reads,
-                // the next visit then copies it again.
+                // Keep the stamp from the first read. That way, if the node changed between the two
+                // reads, the next visit copies the node again.
                 Ok((data, stat)) => batch.push((nodes::imported(&path, data, acl, &stat), stamp(&first))),
                 Err(why) => self.skip(&path, why)?,
             }
@@ -238,8 +242,8 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Skips a node whose stat or children couldn't be read. If it exists, it may be an ephemeral
-    /// node or have some below it.
+    /// Skips a node whose stat or children couldn't be read. If the node exists, it counts as
+    /// unchecked, because it may be ephemeral or have ephemeral nodes below it.
     fn skip_unchecked(&mut self, path: &str, why: Unread) -> Result<(), ImportError> {
         if let Unread::Forbidden = why {
             self.counts.add_unchecked(path);
@@ -261,7 +265,8 @@ impl<'a> Copier<'a> {
         Ok(())
     }
 
-    /// Reports a node that can't be copied. An earlier copy of its subtree stays.
+    /// Reports a node that can't be copied. If the node's subtree was copied earlier, the cluster
+    /// keeps that copy.
     fn leave_out(&mut self, path: &str, why: &str) -> Result<(), ImportError> {
         for path in self.subtree(path) {
             self.stored.entry(path).or_default().walk = self.walk;
@@ -297,7 +302,8 @@ fn is_about_a_node(error: &Error) -> bool {
     matches!(error.kind().to_uppercase().as_str(), "INVALID_ARGUMENT" | "LIMIT_EXCEEDED" | "REQUEST_TOO_LARGE")
 }
 
-/// Splits weighted items into groups of at most `weight_max`. A heavier item is a group by itself.
+/// Splits weighted items into groups whose total weight is at most `weight_max`. An item above that
+/// weight gets a group of its own.
 fn groups<T>(items: Vec<(T, i64)>, weight_max: i64) -> Vec<Vec<T>> {
     let (mut groups, mut sum) = (Vec::<Vec<T>>::new(), 0);
     for (item, weight) in items {

@@ -1,9 +1,11 @@
 //! The mark: a key that reserves the cluster's nodes for one import.
 //!
 //! The mark names the session through which the import writes. A new attempt closes that session,
-//! so the cluster refuses late writes of the old attempt. The import also rewrites the mark before
-//! and after it writes nodes. A node that is newer than the mark is therefore a client's work, and
-//! the import stops rather than overwrite it.
+//! so the cluster refuses delayed writes from the old attempt.
+//!
+//! The import rewrites the mark before it writes nodes, and again when it has finished writing. So
+//! if a node is newer than the mark that says "finished", a client must have written that node. The
+//! import then stops rather than overwrite the client's data.
 
 use std::time::{Duration, Instant};
 
@@ -20,15 +22,15 @@ use crate::output::escape;
 
 /// While the import writes nodes, it rewrites the mark this often.
 const REFRESH: Duration = Duration::from_secs(5);
-/// An import writes nodes for at most this long after it last wrote the mark. A later write must be
-/// a client's.
+/// An import writes nodes for at most this long after it last wrote the mark. Any later write must
+/// come from a client.
 const WRITING_MS_MAX: u64 = 30_000;
 
 #[derive(Serialize, Deserialize)]
 struct Record {
     hosts: Vec<String>,
     path: String,
-    /// The source's zxid up to which the import has copied.
+    /// The import has copied the source's changes up to this zxid.
     zxid: i64,
     /// Identifies the importing process by the id of its first session.
     importer: u64,
@@ -46,7 +48,7 @@ impl Record {
     }
 }
 
-/// Proof that the cluster passed the checks, so that this import may write the mark.
+/// Proof that `Reservation::check` succeeded, which allows this import to write the mark.
 pub struct Reservation {
     session: Session,
     record: Record,
@@ -56,8 +58,8 @@ pub struct Reservation {
 
 impl Reservation {
     /// Fails if the cluster's nodes belong to clients or to another import. `importer` is set once
-    /// this process has written a mark. `replace` applies only before that, so a retry never
-    /// discards a client's writes.
+    /// this process has written a mark. `replace` is honored only while `importer` is `None`, so a
+    /// retry never discards a client's writes.
     pub async fn check(
         session: &Session,
         from: &Ensemble,
@@ -92,16 +94,16 @@ impl Reservation {
         Ok(Self { session: session.clone(), record, own })
     }
 
-    /// Writes the mark, and stops the import that owned it before. `zxid` is the source's current
-    /// zxid.
+    /// Writes the mark, and stops the import that owned the previous mark. `zxid` is the source's
+    /// current zxid.
     pub async fn take(self, zxid: i64) -> Result<Mark, ImportError> {
         let Self { session, record, own } = self;
         if zxid < record.zxid {
             let why = format!("ZooKeeper is at zxid {zxid:#x}, but the copy here is from {:#x}", record.zxid);
             return Err(refusal("SOURCE_BEHIND", why, "check whether it has lost data; --replace copies it anyway"));
         }
-        // An empty import creates only the tree's root. A missing permission or feature level fails
-        // here, before the mark is written.
+        // Importing an empty list of nodes creates only the tree's root. Do that first, so that a
+        // missing permission or feature level causes an error before the mark is written.
         session.import_nodes(Vec::new()).await?;
         let record = Record { zxid, ..record };
         let mut mark = Mark { session, record, revision: own.unwrap_or(0), written: Instant::now() };
@@ -145,8 +147,8 @@ impl Mark {
         Ok((found.filter(|mark| mark.mod_revision == self.revision).ok_or(ImportError::Replaced)?, revision))
     }
 
-    /// Returns the session with which to write nodes. Call it before each write. Fails if a client
-    /// has written a node since the last mark.
+    /// Returns the session with which to write nodes. Call this method before each write. Fails if
+    /// a client has written a node since the mark was last written.
     pub async fn writer(&mut self) -> Result<&Session, ImportError> {
         if !self.record.writing {
             let (mark, revision) = self.check().await?;
@@ -204,7 +206,7 @@ async fn refuse_nodes(client: &Client, root: &str) -> Result<(), ImportError> {
     Err(refusal("NOT_EMPTY", why, "import into an empty cluster or a free path; --replace discards these nodes"))
 }
 
-/// Fails if a client wrote a node between the mark and `revision`.
+/// Fails if a client wrote a node after the mark was written, up to `revision`.
 async fn refuse_use(client: &Client, mark: &KeyValue, record: &Record, revision: Revision) -> Result<(), ImportError> {
     if revision == mark.mod_revision {
         return Ok(());

@@ -1,10 +1,13 @@
 //! Imports the nodes of a running ZooKeeper ensemble.
 //!
-//! An attempt connects to the `source`, writes the `mark` that reserves the cluster's nodes for it,
-//! and advances the cluster's revision. Then `copy` walks the tree and writes the differences. A
-//! recursive watch names the nodes that change later. The walk is repeated from time to time, since
-//! ACLs change without an event and old servers lack such watches. After a failure on either side,
-//! the next attempt starts with a new walk.
+//! Each attempt connects to the ensemble (`source`), writes a key that reserves the cluster's nodes
+//! for this import (`mark`), and raises the cluster's revision. Then the attempt walks the whole
+//! tree and writes the differences (`copy`). After that, a recursive watch reports which nodes
+//! change.
+//!
+//! The walk is repeated from time to time, because ACL changes cause no watch event, and old
+//! ZooKeeper servers have no recursive watches. After a failure in the ensemble or the cluster, the
+//! next attempt starts with a new walk.
 
 mod connection;
 mod copy;
@@ -33,20 +36,22 @@ use crate::failure::Failure;
 use crate::output::{Object, Output, escape};
 use crate::owner::owner;
 
-/// Changes are gathered for this long, so that a busy node is read only once.
+/// Changes are gathered for this long, so that a node that changes often is read only once per
+/// batch.
 const ROUND: Duration = Duration::from_secs(1);
-/// The shortest pause between two walks over the whole tree, with a recursive watch and without
-/// one.
+/// The shortest pause between two walks over the whole tree. The first constant applies if there is
+/// a recursive watch, and the second if there is none.
 const WALK_PAUSE_WATCHED: Duration = Duration::from_secs(30);
 const WALK_PAUSE_UNWATCHED: Duration = Duration::from_secs(2);
 /// The pause between walks is at least this multiple of the last walk's duration, to limit the load
 /// on the source.
 const WALK_PAUSE_FACTOR: u32 = 9;
-/// A switch needs the nodes unchanged for `QUIET`, and gives up after `SETTLE_TIMEOUT`.
+/// `--switch` waits until the nodes have stayed unchanged for `QUIET`, and gives up after
+/// `SETTLE_TIMEOUT`.
 const QUIET: Duration = Duration::from_secs(2);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How far the cluster's revision is put ahead of the source's zxid: 1024 epochs, which are a
-/// zxid's upper 32 bits.
+/// How far ahead of the source's zxid the cluster's revision is set: 1024 epochs. The epoch is the
+/// upper 32 bits of a zxid.
 const AHEAD: u64 = 1024 << 32;
 
 pub async fn run(context: &Context, args: ZookeeperArgs) -> Done {
@@ -79,14 +84,14 @@ fn dialer(args: &ZookeeperArgs) -> Result<Dialer, Failure> {
     Ok(Dialer { hosts: args.from.hosts.clone(), tls, logins })
 }
 
-/// Names the ephemeral nodes that a walk has found.
+/// Lists the ephemeral nodes that a walk has found, for a message.
 fn held(Counts { ephemeral, held, .. }: &Counts) -> String {
     let named = held.iter().map(|(path, session)| format!("{:.200} (session {session:#x})", escape(path.as_bytes())));
     let more = if *ephemeral > held.len() as u64 { ", and more" } else { "" };
     format!("ephemeral nodes, {ephemeral} in all: {}{more}", Vec::from_iter(named).join(", "))
 }
 
-/// The refusal of a switch because the walk may have missed ephemeral nodes.
+/// Returns the failure that refuses `--switch` because the walk may have missed ephemeral nodes.
 fn may_be_held(Counts { unchecked, unchecked_paths, .. }: &Counts) -> Failure {
     let named = Vec::from_iter(unchecked_paths.iter().map(|path| format!("{:.200}", escape(path.as_bytes()))));
     let more = if *unchecked > named.len() as u64 { ", and more" } else { "" };
@@ -109,14 +114,15 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    /// Makes one attempt to import. Returns `Ok` only after a switch. `importer` identifies this
-    /// process once it has the mark.
+    /// Makes one attempt to import. Returns `Ok` only after `--switch` has completed the import.
+    /// `importer` is set to this process's id once the process has written the mark.
     async fn attempt(&self, importer: &mut Option<u64>) -> Result<(), ImportError> {
         let session = self.client.open_session(SessionOptions::new().owner(owner("import zookeeper"))).await?;
         let ZookeeperArgs { from, rate, switch, replace, .. } = &self.args;
         let done = async {
             // Check the mark before reading the source's zxid. In the other order, a running import
-            // could advance the mark meanwhile, and the source would seem to be behind it.
+            // could record a newer zxid in the mark between the two reads, and the source would
+            // seem to be behind the mark.
             let reservation = Reservation::check(&session, from, *importer, *replace).await?;
             let mut source = Source::open(&self.dialer, &from.path, !switch, *rate).await?;
             let done = self.copy(&mut source, reservation, importer).await;
@@ -210,7 +216,8 @@ impl Import<'_> {
             let step = "fix the causes listed above and run the command again, or accept them with --allow-incomplete";
             return Err(Failure::new(exit::REFUSED, "INCOMPLETE", why).next(step).into());
         }
-        // `--allow-incomplete` accepts missing data, but not a second owner of a lock.
+        // `--allow-incomplete` accepts missing data, but not the risk that a lock gets a second
+        // owner.
         if counts.refused > 0 && counts.unchecked > 0 && !self.args.allow_ephemeral {
             return Err(may_be_held(&counts).into());
         }

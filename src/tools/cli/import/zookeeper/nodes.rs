@@ -1,12 +1,13 @@
-//! Paths of nodes, their keys in the cluster, and their imported form.
+//! Helpers for ZooKeeper nodes: their paths, their keys in the cluster, and the form in which they
+//! are imported.
 
 use bytes::Bytes;
 use ringfence_client::{Client, Error, GetOptions, ImportedNode, KeyValue, NodeAclEntry};
 use ringfence_zookeeper_wire::{Acl, Stat};
 
 const ROOT_KEY: &str = "zk";
-/// The node that lists ZooKeeper's servers. Curator would connect to those old servers, so the
-/// cluster's copy stays empty.
+/// The node that lists ZooKeeper's servers. The import doesn't copy this node, because Curator
+/// clients would read the list and connect to the old servers.
 pub const CONFIG: &str = "/zookeeper/config";
 /// The nodes that every tree has below its root.
 pub const BUILT_IN: [&str; 3] = ["/zookeeper", CONFIG, "/zookeeper/quota"];
@@ -36,8 +37,8 @@ pub async fn list(
     filter: impl Fn(GetOptions) -> GetOptions,
     mut each: impl FnMut(&str, &KeyValue),
 ) -> Result<(), Error> {
-    // The range ends at the root's key plus "0", the character after "/". It also includes siblings
-    // such as `root-2`, which `is_within` filters out.
+    // The range ends at the root's key plus "0", the character after "/". The range also includes
+    // siblings such as `root-2`, which `is_within` filters out.
     let (mut from, end) = (key(root).into_bytes(), key(root) + "0");
     loop {
         let page = client.kv().get_with(filter(GetOptions::range(&from, &end).keys_only())).await?;
@@ -54,8 +55,8 @@ pub async fn list(
     }
 }
 
-/// Returns the sequence number of a node's next sequential child. `cversion` counts creations and
-/// deletions, and overflows long before that number does.
+/// Returns the sequence number of a node's next sequential child. `cversion` counts both creations
+/// and deletions of children, so it can overflow long before the sequence number does.
 pub fn creates(stat: &Stat) -> u32 {
     stat.cversion.wrapping_add(stat.children) as u32 / 2
 }
@@ -74,7 +75,7 @@ pub fn imported(path: &str, data: Option<Bytes>, acl: Vec<Acl>, stat: &Stat) -> 
     }
 }
 
-/// Explains why a copy of this ACL locks clients out, if it does.
+/// If copying this ACL would lock clients out of the node, returns the reason.
 pub fn acl_flaw(acl: &[Acl]) -> Option<String> {
     acl.iter().find_map(|Acl { scheme, id, .. }| {
         let cause = match scheme.as_str() {

@@ -37,7 +37,8 @@ pub struct Source {
 }
 
 impl Source {
-    /// Connects, and checks that `root` exists. With `watch`, watches it if the server can.
+    /// Connects, and checks that `root` exists. If `watch` is true, also sets a recursive watch on
+    /// `root`, provided that the server supports one.
     pub async fn open(dialer: &Dialer, root: &str, watch: bool, nodes_per_second: u32) -> Result<Self, ImportError> {
         let (mut connection, root) = (dialer.connect().await?, root.to_owned());
         let add_watch = Request::AddWatch { path: root.clone(), mode: watch_mode::RECURSIVE };
@@ -55,15 +56,17 @@ impl Source {
         Ok(source)
     }
 
-    /// Makes the server catch up with its leader, and returns its zxid.
+    /// Makes the ZooKeeper server catch up with its leader, and returns the server's zxid.
     pub async fn sync(&mut self) -> Result<i64, ImportError> {
         self.connection.ask(Request::Sync { path: self.root.clone() }).await?.map_err(failed)?;
         Ok(self.connection.zxid)
     }
 
-    /// Returns the server's zxid, and the paths that have changed unless they are too many.
+    /// Returns the server's zxid, and the paths that have changed. The paths are `None` if too many
+    /// have changed.
     pub async fn changes(&mut self) -> Result<(i64, Option<BTreeSet<String>>), ImportError> {
-        // Send any request: it renews the session, and its reply arrives after all earlier events.
+        // Send a request, no matter which. The request renews the session, and its reply arrives
+        // after all earlier watch events.
         self.root_exists().await?;
         Ok((self.connection.zxid, self.connection.take_changed()))
     }
