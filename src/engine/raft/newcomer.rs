@@ -1,8 +1,8 @@
-//! Checks a new member's addresses before the change enters the log, where it may use up the
-//! member's id.
+//! Checks a new member's addresses before the membership change enters the log. After that,
+//! correcting a mistake may require a new member id.
 //!
-//! The new server may start later, so it needn't answer. But no two ports may share an address, and
-//! a server that answers must be the intended member.
+//! The new server may start later, so it needn't answer yet. But every client address and peer
+//! address must be unique, and a server that does answer must be the intended member.
 
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
@@ -28,10 +28,11 @@ pub async fn expect_itself(pool: &Pool, new: &Member) -> Result<(), AdminError> 
     }
 }
 
-/// Compares the addresses of a new member with each other, and with those of the members.
+/// Checks that a new member's two addresses differ from each other, and from the addresses of the
+/// existing members.
 ///
 /// # Errors
-/// [`AdminError::InvalidAddress`] names the owner of an address that is taken.
+/// [`AdminError::InvalidAddress`] if an address is taken. The message says which member has it.
 pub fn check_addresses(new: &Member, members: &[Member]) -> Result<(), AdminError> {
     let (client, peer) = (&new.client_address, &new.peer_address);
     if are_same(client, peer) {
@@ -51,8 +52,8 @@ pub fn check_addresses(new: &Member, members: &[Member]) -> Result<(), AdminErro
     Ok(())
 }
 
-/// Whether two strings name the same address. Names that match only through DNS count as different:
-/// a proxy may tell them apart.
+/// Whether two strings name the same address. Two host names count as different even if DNS
+/// resolves them to the same IP address, because a proxy may route by name.
 fn are_same(one: &str, other: &str) -> bool {
     let (Some((one, one_port)), Some((other, other_port))) = (parts(one), parts(other)) else { return one == other };
     one_port == other_port && (one == other || one.is_localhost_by(&other) || other.is_localhost_by(&one))

@@ -8,8 +8,8 @@ use ringfence_probes::{Bug, on};
 
 use super::payload::{Addresses, Proposal};
 
-// These can't come from `types`: its aliases derive from the type configuration, which names this
-// entry type.
+// These aliases can't be imported from `types`, because that would be circular: the aliases there
+// derive from the type configuration, which names this entry type.
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 type LogId = openraft::LogId<LeaderId>;
 type Membership = openraft::Membership<u64, Addresses>;

@@ -1,9 +1,11 @@
-//! Tracks whether this member takes part: votes, acknowledges entries and stands for election.
+//! Tracks whether this member *takes part* in Raft, which means that it votes, acknowledges entries
+//! and stands for election.
 //!
 //! A member with an empty disk may have lost its data. It has then forgotten its vote and the
 //! entries that it acknowledged, and could help to elect a leader that lacks committed entries. So
-//! it refuses all raft messages until that is ruled out: either the cluster is new (see
-//! [`crate::founding`]), or the leader has readmitted it (see [`crate::readmission`]).
+//! the member refuses all Raft messages until taking part is known to be safe: either the cluster
+//! is new (see [`crate::founding`]), or the leader has readmitted the member (see
+//! [`crate::readmission`]).
 
 use std::{
     io,
@@ -28,14 +30,15 @@ const POLL_EVERY: Duration = Duration::from_millis(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Stage {
-    /// The member takes part.
+    /// The member votes, acknowledges entries and stands for election.
     TakesPart,
     /// The member's disk was empty when it started.
     Blank,
-    /// The member is founding the cluster, and waits until all other founders do so too.
+    /// The member has written the new cluster's first entry, and waits until all other founders
+    /// have written it too.
     Founding,
-    /// The member's state differs from the majority's; see [`crate::comparison`]. It never takes
-    /// part again with this disk.
+    /// The member's state differs from the majority's; see [`crate::comparison`]. The member never
+    /// takes part again until its data directory is replaced.
     Quarantined,
 }
 
@@ -54,8 +57,8 @@ impl Stage {
         }
     }
 
-    /// Reads another member's stage from its status. An unknown stage, from a later version, counts
-    /// as not taking part.
+    /// Reads another member's stage from its status. An unknown stage, which a newer version may
+    /// send, counts as not taking part.
     pub fn of_message(response: &pb::StatusResponse) -> Self {
         match pb::Stage::try_from(response.stage) {
             Ok(pb::Stage::TakesPart) => Self::TakesPart,
@@ -74,23 +77,25 @@ pub struct Participation {
 
 struct Inner {
     stage: AtomicU8,
-    /// Identifies this run of the member, so that it refuses a readmission that was meant for an
-    /// earlier run.
+    /// A run id that changes with every restart. It lets the member refuse a readmission that was
+    /// meant for an earlier run.
     start: u64,
-    /// The member joins, or joined, an existing cluster, so it names no founders.
+    /// Whether the member is configured to join an existing cluster. Its settings then list no
+    /// founders.
     joins: bool,
     waits_for: Mutex<Option<String>>,
-    /// The id of a member of an existing cluster that called this member before it took part; 0 if
-    /// none did.
+    /// The id of a caller that belongs to an existing cluster and contacted this member while this
+    /// member wasn't taking part yet. 0 if there was no such caller.
     contacted_by: AtomicU64,
-    /// When the member was quarantined in an earlier run, in milliseconds since 1970; 0 if it
-    /// wasn't.
+    /// The time of the quarantine, in milliseconds since 1970, if the member was quarantined before
+    /// this process started. Otherwise 0.
     quarantined_wall_ms: u64,
     identity: StoredIdentity,
 }
 
 impl Participation {
-    /// Reads the member's stage from its disk. `joins` means that it isn't a founder.
+    /// Reads the member's stage from its disk. `joins` is true if the member joins an existing
+    /// cluster instead of founding one.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -116,8 +121,9 @@ impl Participation {
         let participation = Self { inner: Arc::new(inner) };
         match stage {
             Stage::TakesPart if !identity.takes_part => participation.take_part().await?,
-            // Forget a stored vote, which would keep raft from founding a cluster. It is either for
-            // the member itself, or from an interrupted readmission.
+            // Forget any stored vote, because it would keep raft from founding a cluster. This is
+            // safe: either the member voted for itself, or the vote is left over from an
+            // interrupted readmission.
             Stage::Blank => disk.log.forget_vote(),
             _ => {}
         }
@@ -134,12 +140,13 @@ impl Participation {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
     }
 
-    /// The id of this run of the member, never 0.
+    /// Returns the run id, which changes with every restart and is never 0.
     pub fn start(&self) -> u64 {
         self.inner.start
     }
 
-    /// Returns a member of an existing cluster that called this member before it took part.
+    /// Returns the id of a caller from an existing cluster that contacted this member while this
+    /// member wasn't taking part yet.
     pub fn contacted_by(&self) -> Option<u64> {
         Some(self.inner.contacted_by.load(Ordering::Acquire)).filter(|member| *member != 0)
     }
@@ -155,7 +162,8 @@ impl Participation {
         (wall_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wall_ms))
     }
 
-    /// Stops taking part at once, and for all later starts. Durable when this returns.
+    /// Makes the member stop taking part, now and after every restart. The change is durable when
+    /// this returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -177,8 +185,8 @@ impl Participation {
         }
     }
 
-    /// Waits up to `patience` until the member takes part, or is known to need longer than a normal
-    /// start. Cancel safe.
+    /// Waits up to `patience` for the member to take part. Returns early once there is a known
+    /// reason why that will take longer than a normal start. Cancel safe.
     ///
     /// # Errors
     /// The sentence from [`Self::waits_for`].
@@ -204,16 +212,16 @@ impl Participation {
     /// Refuses a Raft message unless this member takes part.
     ///
     /// # Errors
-    /// The reason why it doesn't take part. The status code differs from a broken connection's, so
-    /// the caller retries at its usual pace.
+    /// Says why the member doesn't take part. The status code isn't one that a broken connection
+    /// causes, so the caller's retry limiter doesn't slow its retries.
     pub fn expect_takes_part(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         #[cfg(madsim)]
         ringfence_probes::plant!(BlankVotes => return Ok(()));
         if self.stage() == Stage::TakesPart {
             return Ok(());
         }
-        // A leader of an earlier version can't readmit members. So an added member accepts its log
-        // without readmission, as it did in those versions.
+        // A leader that runs an older version can't readmit members. So a joining member accepts
+        // that leader's log without readmission, as older versions did.
         if self.is_arriving() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());
@@ -222,9 +230,9 @@ impl Participation {
         Err(Status::resource_exhausted(self.waits_for().unwrap_or_default()))
     }
 
-    /// Like [`Self::expect_takes_part`], but for a message that only a leader sends. A leader
-    /// proves that all founders have written the first entry, so such a message also makes a
-    /// founder take part.
+    /// Like [`Self::expect_takes_part`], but for a message that only a leader sends. A leader can
+    /// exist only after all founders have written the first entry. So if this member is still
+    /// founding, such a message also makes it take part.
     ///
     /// # Errors
     /// As for [`Self::expect_takes_part`]. A founder refuses messages until its new stage is
@@ -240,8 +248,8 @@ impl Participation {
     /// Whether a snapshot from a leader readmits this member.
     ///
     /// # Errors
-    /// If the member needs to be readmitted, and the snapshot isn't a readmission, or was meant for
-    /// an earlier start.
+    /// If the member needs to be readmitted, but the snapshot is an ordinary one, or was meant for
+    /// an earlier run of the member.
     pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
         if self.is_arriving() && sent.readmits == self.inner.start {
             return Ok(true);
@@ -249,7 +257,7 @@ impl Participation {
         self.expect_takes_part(sent.sender.as_ref()).map(|()| false)
     }
 
-    /// Makes the member take part. Durable when this returns.
+    /// Makes the member take part. The change is durable when this returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -259,9 +267,9 @@ impl Participation {
         Ok(())
     }
 
-    /// Marks the member as founding. Call it before writing a new cluster's first entry: after a
-    /// restart, a member that has the entry but not this flag would take part at once. Durable when
-    /// this returns.
+    /// Marks the member as founding. Call this before writing a new cluster's first entry.
+    /// Otherwise a member that restarts with the entry but without the flag would take part at
+    /// once. The flag is durable when this returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.

@@ -13,11 +13,13 @@ pub struct Addresses {
     pub client: String,
     /// `host:port` for members.
     pub peer: String,
-    /// A restore listed this member, so the leader promotes it once it has caught up.
+    /// Whether the leader should promote this learner once it has caught up. Only a restore sets
+    /// this flag.
     pub promote: bool,
 }
 
-/// An entry that raft replicates, with its bytes. It is encoded once for the log and all members.
+/// An entry that raft replicates, together with its encoding. The entry is encoded only once, and
+/// the same bytes go to the log and to all members.
 #[derive(Clone)]
 pub struct Proposal {
     /// The entry, decoded from `bytes`.

@@ -1,9 +1,9 @@
 //! Promotes the learners that a restore listed. Runs only on the leader.
 //!
-//! A restored cluster begins with one voter, because only that member has the data. The others
-//! carry a flag in the membership ([`Addresses::promote`](crate::types::Addresses::promote)), so
-//! any later leader finishes the work. Learners that an operator added have no such flag, and stay
-//! learners.
+//! A restored cluster begins with one voter, because only that member has the data. The other
+//! members are learners that carry a flag in the membership
+//! ([`Addresses::promote`](crate::types::Addresses::promote)), so that a later leader can promote
+//! them too. Learners that an operator added have no such flag, and stay learners.
 
 use std::time::Duration;
 

@@ -1,20 +1,21 @@
 //! Detects a leader that has lost its quorum: the leader was cut off, or the other voters are gone.
 //!
-//! openraft then accepts no new proposals ([check quorum][CheckQuorum]), but leaves earlier ones
-//! pending, and still reports the node as leader. Its clients would wait for the five-second quorum
-//! timeout, long after the others have elected another leader. So the node tracks when a majority
-//! last answered. After the longest election timeout, the rest of the server stops treating it as
-//! leader (see [`super::eligibility`]): the cluster's clock stops, and the node asks the others
-//! whether they are still in its term.
+//! openraft then accepts no new proposals ([check quorum][CheckQuorum]), but leaves earlier
+//! proposals pending, and still reports the node as leader. The node's clients would wait for the
+//! five-second quorum timeout, long after the other members have elected a new leader. Shortening
+//! that timeout would fail writes whenever disks or CPUs are slow.
 //!
-//! - If a majority isn't, or can't be reached, leadership is *lost*: waiting callers learn that the
-//!   outcome is unknown, and new requests are sent on to other members.
-//! - If a majority is, only its disks are slow, and no other leader would do better. Requests wait,
-//!   instead of failing with an unknown outcome just before they commit.
+//! So the node tracks when a majority last answered. Once the silence exceeds the longest election
+//! timeout, the rest of the server stops treating the node as leader (see [`super::eligibility`]),
+//! and the cluster's clock stops. The node also asks the other voters for their current term:
 //!
-//! When a majority answers again in the same term, the node leads again. A shorter quorum timeout
-//! would fail writes whenever disks or CPUs are slow. openraft can't step down, and doesn't need
-//! to: a leader that regains contact continues without an election.
+//! - If no majority confirms the node's term, leadership is *lost*. Waiting callers learn that
+//!   their outcome is unknown, and new requests are directed to other members.
+//! - If a majority confirms the term, those voters merely have slow disks, and no other leader
+//!   would do better. Requests keep waiting, because they may be about to commit.
+//!
+//! The node never steps down, which openraft doesn't support. When a majority answers again in the
+//! same term, the node resumes leading without an election.
 //!
 //! [CheckQuorum]: https://docs.rs/openraft/latest/openraft/docs/protocol/check_quorum/index.html
 
@@ -47,7 +48,7 @@ use super::{
     types::TypeConfig,
 };
 
-/// Whether this node is a leader without a majority. Clones share their state.
+/// Tracks whether this node is a leader without a majority. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Quorum {
     inner: Arc<Inner>,
@@ -68,11 +69,12 @@ enum State {
     Answering,
     /// A majority is still in this leader's term, but doesn't acknowledge replication.
     Silent,
-    /// No majority confirms this leader.
+    /// No majority confirms that this node is still the leader.
     Lost,
 }
 
-/// The term in which this node leads, and when it first noticed that.
+/// The term in which this node leads, and the time at which the node noticed that it had become
+/// leader.
 #[derive(Clone, Copy, Debug)]
 struct LeaderTerm {
     term: u64,
@@ -131,7 +133,8 @@ impl Quorum {
     pub async fn watch(self, raft: Raft, pool: Pool, patience: Duration, stopping: Stopping) {
         let (mut server, mut data) = (raft.server_metrics(), raft.data_metrics());
         let mut led = None;
-        // Ask the others before `patience` runs out, so that the result is known by then.
+        // Ask the other voters for their term before `patience` runs out, so that the answers have
+        // arrived by then.
         let asked_in = patience / 4;
         let doubt = patience - asked_in;
         let mut asking: Option<BoxFuture<'_, bool>> = None;
@@ -144,7 +147,8 @@ impl Quorum {
                 Some(silent) if silent >= patience => State::Lost,
                 _ => State::Answering,
             });
-            // The time until the leader starts asking the others; `None` if this node doesn't lead.
+            // The time until the leader starts asking the other voters for their term; `None` if
+            // this node doesn't lead.
             let left = silent.map(|silent| doubt.saturating_sub(silent));
             let doubtful = left.is_some_and(|left| left.is_zero());
             if !doubtful {
@@ -162,7 +166,8 @@ impl Quorum {
                         Runtime::sleep(left).await;
                         true
                     }
-                    // Once leadership is lost, only an answer to replication restores it.
+                    // Once leadership is lost, only a majority that acknowledges replication again
+                    // restores it.
                     _ => std::future::pending().await,
                 }
             };
@@ -170,8 +175,8 @@ impl Quorum {
                 biased;
                 () = stopping.wait() => true,
                 changed = server.changed() => changed.is_err(),
-                // Wake on metrics changes only while the quorum is in doubt. Otherwise read them
-                // when the wait ends.
+                // Wake on metrics changes only while the quorum is in doubt. At other times it is
+                // enough to read the metrics when the timer fires.
                 changed = data.changed(), if doubtful => changed.is_err(),
                 now = confirmation => {
                     followed = now;
@@ -185,9 +190,9 @@ impl Quorum {
     }
 }
 
-/// Whether a majority of voters, counting this node, is reachable and still in this term, in which
-/// no other node can lead. A joint configuration needs majorities of both the old and the new
-/// voters. The requests bypass the log, which slow disks may hold up.
+/// Whether a majority of voters, counting this node, is reachable and still in `term`. No other
+/// node can lead in that term. A joint configuration needs majorities of both the old and the new
+/// voters. The check uses status requests, which bypass the log, so slow disks don't delay it.
 async fn is_followed(raft: &Raft, pool: &Pool, term: u64, deadline: Duration) -> bool {
     let (id, membership) = {
         let metrics = raft.server_metrics();
@@ -210,7 +215,8 @@ pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
     sets.iter().all(|voters| voters.intersection(these).count() > voters.len() / 2)
 }
 
-/// Returns the term in which this node leads, unless it is the only voter.
+/// Returns the term in which this node leads. Returns `None` if the node isn't the leader, or is
+/// the only voter.
 fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<LeaderTerm>) -> Option<LeaderTerm> {
     let alone = server.membership_config.voter_ids().eq([server.id]);
     let term = server.vote.leader_id.term;
@@ -219,7 +225,8 @@ fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<LeaderTerm>) -> 
     leads.then(|| before.filter(|before| before.term == term).unwrap_or(begins))
 }
 
-/// The time since a majority last answered. A new leader's election counts as an answer.
+/// The time since a majority last answered. For a new leader, the votes that elected it count as an
+/// answer.
 fn silence(data: &RaftDataMetrics<TypeConfig>, led: LeaderTerm) -> Duration {
     let acked = data.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed());
     acked.min(led.since.elapsed())

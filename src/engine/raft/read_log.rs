@@ -23,7 +23,8 @@ pub fn durable_vote(disk: &MemoryDisk) -> Option<(u64, u64)> {
     Some((vote.term, vote.node))
 }
 
-/// Returns the term and the leader that proposed a record; `None` if the record is damaged.
+/// Returns the term and the id of the leader that proposed a record; `None` if the record is
+/// damaged.
 pub fn leadership(index: u64, record: &Bytes) -> Option<(u64, u64)> {
     let leader = open_entry(index, record).ok()?.log_id.leader_id;
     Some((leader.term, leader.node_id))

@@ -1,20 +1,21 @@
 //! Readmits members whose disks are empty. Runs only on the leader.
 //!
-//! Such a member has forgotten its votes and acknowledgements, so it refuses all raft messages
-//! ([`crate::participation`]). It may take part again once no node that relied on them can do harm:
+//! Such a member has forgotten its votes and acknowledgements, so it refuses all Raft messages
+//! ([`crate::participation`]). Two steps make it safe for the member to take part again:
 //!
-//! 1. The leader proposes an entry, the barrier. The member acknowledges nothing, so a majority of
-//!    the other members commits it.
-//! 2. The leader sends its vote and a snapshot that covers the barrier. The member takes part once
-//!    both are on its disk.
+//! 1. The leader proposes an empty entry, called the barrier. The empty member acknowledges
+//!    nothing, so the barrier commits only once a majority has it without counting that member.
+//! 2. The leader sends its own vote and a snapshot that includes the barrier. The member takes part
+//!    once the vote and the snapshot are on its disk.
 //!
-//! The snapshot holds every entry that the member had acknowledged, because those precede the
-//! barrier in the leader's log. A candidate may still hold one of the member's forgotten votes, for
-//! a later term. But it also needs the vote of a member that has the barrier, and that member
-//! refuses because the candidate's log lacks it. docs/decisions/lost-disks.md has the whole proof.
+//! No acknowledged entry is lost: every entry that the member had acknowledged precedes the
+//! barrier, and so is in the snapshot. A forgotten vote does no harm either. A candidate for a
+//! later term may still count that vote, but it also needs the vote of a member that has the
+//! barrier. That member refuses, because the candidate's log lacks the barrier.
+//! docs/decisions/lost-disks.md has the whole proof.
 //!
-//! The proof needs only a barrier that this leader proposed after the member's start. So after a
-//! failure the leader keeps its barrier and snapshot, and tries again after a growing pause.
+//! The proof holds for any barrier that this leader proposed after the member last started. So when
+//! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -42,15 +43,15 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long to wait for a snapshot before requesting one again. A snapshot that was already in
 /// progress may not cover the barrier.
 const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
-/// The longest pause between two attempts to readmit the same run of a member. It is long because
-/// each attempt may send the whole state.
+/// The longest pause between two attempts to readmit a member, unless the member restarts in
+/// between. It is long because each attempt may send the whole state.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// The failed attempts to readmit a member.
 #[derive(Clone, Copy)]
 struct Attempts {
-    /// The leader's vote and the id of the member's run. If either changes, the attempts start
-    /// over.
+    /// The leader's vote and the member's run id, which changes with every restart. If either
+    /// changes, the attempts start over.
     of: (Vote, u64),
     barrier: Option<LogId>,
     pause: Duration,
@@ -63,7 +64,8 @@ pub struct Readmission {
     pub administrator: Administrator,
     /// Sends the snapshots.
     pub network: Network,
-    /// The leader asks for the stage of a member that has acknowledged nothing for this long.
+    /// Once a member has acknowledged nothing for this long, the leader asks whether it awaits
+    /// readmission.
     pub silence: Duration,
     /// The stop signal.
     pub stopping: Stopping,
@@ -136,8 +138,8 @@ impl Readmission {
                 None
             }
             Err(why) => {
-                // Back off only if a barrier exists. Without one nothing was sent, and the cluster
-                // may need this member urgently.
+                // Back off only if a barrier exists. Without a barrier no snapshot was sent, so a
+                // retry is cheap, and the cluster may need this member urgently.
                 let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
                 tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
                 Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
@@ -185,7 +187,7 @@ impl Readmission {
         Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
     }
 
-    /// Returns a snapshot that covers the barrier, and triggers one if there is none.
+    /// Returns a snapshot that covers the barrier, and has one built if necessary.
     async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
         let raft = &self.administrator.raft;
         loop {

@@ -2,9 +2,11 @@
 //!
 //! openraft gets its tasks, timers, randomness and channels from here. Under `--cfg madsim` the
 //! name `tokio` means madsim's replacement, so the same code runs on the simulated clock. Three
-//! parts can't come from tokio there: timeouts (madsim's type can't be named, and `timeout_at` is
-//! missing), the watch channel ([`super::watch`]), and blocking work, which runs inline because a
-//! simulation has only one thread.
+//! things need their own implementation under madsim:
+//!
+//! - Timeouts: madsim's timeout type can't be named, and `timeout_at` is missing.
+//! - The watch channel: see [`super::watch`].
+//! - Blocking work: it runs inline, because a simulation has only one thread.
 
 use std::{
     convert::Infallible,
@@ -173,7 +175,7 @@ impl rand::TryRng for Random {
     }
 }
 
-/// tokio's channels, under openraft's traits.
+/// Implements openraft's channel traits with tokio's channels.
 #[derive(Debug)]
 pub struct Channels;
 
@@ -258,7 +260,7 @@ impl<T: Send> OneshotSender<T> for Once<T> {
     }
 }
 
-/// tokio's mutex, under openraft's trait.
+/// Implements openraft's mutex trait with tokio's mutex.
 pub struct Locked<T>(tokio::sync::Mutex<T>);
 
 impl<T: Send + 'static> Mutex<T> for Locked<T> {

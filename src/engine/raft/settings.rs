@@ -9,8 +9,8 @@ use super::{StartError, engine::memory::MemoryDisk};
 
 /// The longest that a snapshot may take to reach a member.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// How long a lone founder waits for a call from an existing cluster. A leader retries an
-/// unreachable member at least every 100 ms, so this covers three attempts.
+/// How long a cluster's only founder waits before founding, in case an existing cluster calls it. A
+/// leader retries an unreachable member at least every 100 ms, so this covers three attempts.
 const LISTENS_BEFORE_FOUNDING: Duration = Duration::from_millis(300);
 /// The maximum number of entries in one replication request. Their total size is limited too.
 const REPLICATE_ENTRIES_MAX: u64 = 1024;
@@ -18,10 +18,10 @@ const REPLICATE_ENTRIES_MAX: u64 = 1024;
 /// Where a node keeps its log and its snapshots.
 #[derive(Clone, Debug)]
 pub enum DataPlace {
-    /// A directory of its own on a real disk. Created if it doesn't exist.
+    /// A directory on a real disk, used by this node only. It is created if it doesn't exist.
     Directory(PathBuf),
-    /// A simulated disk, which outlives the node within the process and forgets on a crash what was
-    /// not synced.
+    /// A simulated disk. It survives restarts of the node within the process, and a crash discards
+    /// its unsynced writes.
     Memory(MemoryDisk),
 }
 
@@ -43,10 +43,11 @@ pub struct NodeSettings {
     pub peer_tls: Option<TlsFiles>,
     /// This node joins an existing cluster, and never founds one.
     pub joins: bool,
-    /// Founders that, according to the operator, never ran and won't start soon. The others found
-    /// the cluster without them.
+    /// Founders that, according to the operator, never ran and won't start soon. The remaining
+    /// founders create the cluster without waiting for these.
     pub found_without: BTreeSet<u64>,
-    /// How long a lone founder waits for a call from an existing cluster before it founds one.
+    /// How long a cluster's only founder waits before founding, in case an existing cluster calls
+    /// it.
     pub listens_before_founding: Duration,
     /// Where the log and the snapshots are stored.
     pub data: DataPlace,
@@ -60,10 +61,11 @@ pub struct NodeSettings {
     pub election_timeout_ms_max: u64,
     /// The number of applied entries after which the next snapshot is built.
     pub snapshot_entries: u64,
-    /// The bytes of entries after which the next snapshot is built, even if there are few entries.
-    /// This bounds disk usage and startup time when entries are large.
+    /// The next snapshot is built once this many bytes have been appended to the log, even if there
+    /// are few entries. This bounds disk usage and startup time when entries are large.
     pub snapshot_bytes: u64,
-    /// The number of entries before a snapshot that stay in the log, for members that lag a little.
+    /// The number of entries that stay in the log although a snapshot covers them, so that a
+    /// slightly lagging member can catch up without the snapshot.
     pub keep_entries: u64,
     /// The bytes that must stay free on the disk. With less free space, the node refuses further
     /// entries.
@@ -77,8 +79,8 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// How long a leader may be silent, or go without an answer from a majority, before it no
-    /// longer counts as leader.
+    /// How long a leader may be silent before followers give up on it. A leader also stops acting
+    /// as leader after this long without an answer from a majority.
     pub fn silence_max(&self) -> Duration {
         Duration::from_millis(self.election_timeout_ms_max)
     }
@@ -130,15 +132,16 @@ impl NodeSettings {
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
-            // Turn off openraft's own purging, so that only `upkeep` purges. Otherwise openraft's
-            // purge could fall behind ours, which openraft treats as a bug.
+            // Turn off openraft's own purging, so that only `upkeep` purges. Otherwise openraft
+            // might try to purge up to a lower index than `upkeep` already has, and openraft treats
+            // that as a bug.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),
             // A leader that restarts must win a new election, like any other member.
             enable_leader_restore: Some(false),
             // If a follower has lost entries, the leader sends them again instead of stopping.
-            // `network::client` raises an alarm about it.
+            // `network::client` raises an alarm about the loss.
             allow_log_reversion: Some(true),
             ..Config::default()
         };

@@ -1,13 +1,17 @@
 //! Detects a stalled disk, on which writes neither fail nor finish for seconds.
 //!
-//! A leader can run for a while on such a disk, since entries commit once the others have them. But
-//! raft blocks while it saves a vote, so the next leader change leaves this node unresponsive until
-//! the disk resumes. One more failed member then leaves no majority that can sync. So this node
-//! gives up leadership while the others' disks work, and doesn't stand for election until its own
-//! has been quick for a while. It redirects callers meanwhile: see [`super::eligibility`].
+//! A leader can run for a while on such a disk, since entries commit once the followers have them.
+//! But raft blocks while it saves a vote, so the next leader change leaves this node unresponsive
+//! until the disk resumes. If that change happened because another member failed, too few members
+//! might be left to form a majority.
 //!
-//! The log's writer counts its batches, and time is measured in checks of that count. So a pause of
-//! the whole process between two checks isn't mistaken for a disk stall.
+//! So a leader with a stalled disk gives up leadership early, provided that the other members'
+//! disks work. It doesn't stand for election again until its own disk has been quick for a while,
+//! and redirects callers meanwhile: see [`super::eligibility`].
+//!
+//! The log's writer counts its batches, and a periodic check reads that counter. A stall is
+//! measured in the number of checks, not in elapsed time, so that a pause of the whole process
+//! isn't mistaken for a disk stall.
 
 use std::{
     pin::pin,
@@ -28,12 +32,12 @@ use super::runtime::Runtime;
 const CHECKS: u32 = 6;
 /// A batch counts as quick if at most this many checks saw it in progress.
 const QUICK_CHECKS: u32 = CHECKS / 2;
-/// The disk counts as steady again after this many consecutive checks without a slow batch. This is
-/// four times the stall limit, or about two elections, so that a node with a flaky disk doesn't
-/// stand in every election.
+/// The disk counts as steady again after this many consecutive checks without a slow batch. That
+/// takes four times the stall limit, which is about as long as two elections. The wait keeps a node
+/// with a flaky disk from standing in every election.
 const STEADY_CHECKS: u32 = 4 * CHECKS;
 /// How often, between two checks, a stalled leader tests whether it can give up leadership. Clients
-/// wait for that, so it is tested more often than the disk.
+/// are waiting for the new leader, so this test runs more often than the disk check.
 const POLLS_PER_CHECK: u32 = 10;
 
 /// Tracks whether a node's disk completes the log's writes. Clones share their state.
@@ -44,7 +48,8 @@ pub struct Stall {
 
 #[derive(Default)]
 struct Inner {
-    /// Counts the starts and the ends of batches, so it is odd while a batch is being written.
+    /// Counts the starts and the ends of batches, so the count is odd while a batch is being
+    /// written.
     batches: AtomicU64,
     /// A batch has been in progress for too long.
     stalled: AtomicBool,
@@ -52,7 +57,8 @@ struct Inner {
     aside: AtomicBool,
     /// The disk has stalled, and hasn't been quick for long enough since then.
     unsteady: AtomicBool,
-    /// The number of raft's own calls that wait for the disk. Raft does nothing else meanwhile.
+    /// The number of calls in which raft itself is waiting for the disk. Raft does nothing else
+    /// during such a call.
     waiting: AtomicUsize,
     changed: Notify,
 }
@@ -81,7 +87,7 @@ pub trait StallObserver {
     fn log_position(&self) -> LogPosition;
     /// Called when the disk stalls.
     fn stalled(&self);
-    /// Called repeatedly while another member should lead instead.
+    /// Called repeatedly while this member should hand leadership to another member.
     fn step_aside(&self);
     /// Called when the disk has been quick for long enough.
     fn recovered(&self);
@@ -94,18 +100,19 @@ struct Checks {
     batches: u64,
     /// The number of consecutive checks that saw the same batch in progress.
     under_way: u32,
-    /// The log's last index when the batch was first seen; updated every [`CHECKS`] checks.
+    /// The log's last index when a check first saw the current batch. It is updated every
+    /// [`CHECKS`] checks.
     last: u64,
     /// A majority has committed the entry `last` without this disk, so the other members' disks
     /// work.
     others_commit: bool,
     /// Consecutive checks without a slow batch.
     quick: u32,
-    /// The highest number of checks that saw one batch in progress, since the disk was last steady.
+    /// The length of the slowest batch since the disk was last steady, measured in checks.
     longest: u32,
 }
 
-/// A guard that marks raft as waiting for the disk until it is dropped.
+/// While this guard exists, raft counts as waiting for the disk.
 pub struct Waiting<'a>(&'a Stall);
 
 impl Drop for Waiting<'_> {
@@ -149,7 +156,7 @@ impl Stall {
         self.inner.batches.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Marks raft as waiting for the disk until the returned guard is dropped.
+    /// Returns a guard. While the guard exists, raft counts as waiting for the disk.
     pub fn wait(&self) -> Waiting<'_> {
         self.inner.waiting.fetch_add(1, Ordering::SeqCst);
         if self.is_stalled() {
@@ -175,7 +182,7 @@ impl Stall {
         self.inner.aside.load(Ordering::Acquire)
     }
 
-    /// Whether the disk is stalled, or was a moment ago.
+    /// Whether the disk is stalled, or has stalled recently.
     pub fn is_unsteady(&self) -> bool {
         self.inner.unsteady.load(Ordering::Acquire)
     }
@@ -186,8 +193,8 @@ impl Stall {
         self.inner.changed.notified()
     }
 
-    /// Waits until the disk stalls and raft itself waits for it: this node applies nothing until
-    /// the disk resumes. Cancel safe.
+    /// Waits until raft itself is blocked on a stalled disk. In that state, this node applies
+    /// nothing until the disk resumes. Cancel safe.
     pub async fn holds_raft_up(&self) {
         loop {
             let mut changed = pin!(self.changed());
@@ -223,8 +230,8 @@ impl Stall {
     /// batch may take.
     ///
     /// The limit is the shortest election timeout. A candidate waits that long for a vote, which
-    /// needs a sync, so a node with a slower disk can't take part in elections. A leader change
-    /// takes about as long, so it is better to wait out a shorter stall.
+    /// needs a sync, so a node with a slower disk can't take part in elections. A stall below the
+    /// limit is better waited out, because a leader change would take about as long.
     pub async fn watch(self, limit: Duration, observer: impl StallObserver, stopping: Stopping) {
         let pause = limit / CHECKS;
         let mut checks = Checks::default();
@@ -236,9 +243,9 @@ impl Stall {
                     () = stopping.wait() => return,
                     () = Runtime::sleep(pause / parts) => {}
                 }
-                // Give up leadership only once all entries are applied. This node proposes nothing
-                // more by now, and its callers get their answers before raft blocks on saving the
-                // next vote.
+                // Give up leadership only once all entries are applied. That way all waiting
+                // callers get their answers before raft blocks on saving the next vote. This node
+                // has already stopped proposing new entries.
                 if self.is_aside() && observer.log_position().is_settled() {
                     observer.step_aside();
                 }

@@ -1,5 +1,6 @@
-//! Finds a member that can take over leadership. The leader asks first, because it can't undo a
-//! transfer: if the target can't lead, the cluster has no leader until an election timeout.
+//! Finds a member that can take over leadership. The leader asks the candidates beforehand, because
+//! a transfer can't be undone: if the target can't lead, the cluster has no leader until an
+//! election timeout.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -18,7 +19,7 @@ impl Administrator {
     /// log. Cancel safe.
     ///
     /// # Errors
-    /// Each voter's reason, if none qualifies within `patience`.
+    /// If no voter qualifies within `patience`. The error says why each voter can't lead.
     pub async fn successor(&self, among: &BTreeSet<u64>, patience: Duration) -> Result<u64, Vec<Ineligible>> {
         let last = self.raft.data_metrics().borrow_watched().last_log.map(|last| last.index);
         let asked = among.iter().filter(|id| *id != self.raft.node_id());
@@ -52,8 +53,8 @@ impl Administrator {
         let mut metrics = self.raft.data_metrics();
         let caught_up = async {
             loop {
-                // Mark the metrics as seen before reading them, so that a change in between ends
-                // the wait.
+                // Mark the metrics as seen before reading them, so that a change right after the
+                // read still ends the wait.
                 drop(metrics.borrow_and_update());
                 if self.matched(id) >= last || self.expect_leader().is_err() || metrics.changed().await.is_err() {
                     return;

@@ -1,8 +1,8 @@
 //! Raises an alarm about a configuration that could found a second cluster.
 //!
 //! A founder with an empty disk can't tell its first start from a lost disk, so it asks the other
-//! founders. That protects the cluster only if every majority of the current voters includes this
-//! member or one that it asks.
+//! founders. Asking protects the cluster only if every possible majority of the current voters
+//! includes this member or another of its configured founders.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,11 +21,11 @@ use super::{
 pub struct FoundingCheck {
     /// This member's Raft instance.
     pub raft: Raft,
-    /// Reports which members have run.
+    /// Knows which members have ever been running.
     pub comparison: Comparison,
     /// Receives the alarm.
     pub alarms: Alarms,
-    /// The ids in the setting `members`; empty if this member joins.
+    /// The ids in the setting `members`; empty if this member joins an existing cluster.
     pub founders: Arc<Mutex<BTreeSet<u64>>>,
     /// The ids in the setting `found_without`.
     pub without: BTreeSet<u64>,
@@ -52,7 +52,7 @@ impl FoundingCheck {
     }
 }
 
-/// Describes the danger and its remedy, if there is one.
+/// Describes the danger and its remedy. Returns `None` if the configuration is safe.
 fn danger(
     own: u64,
     founders: &BTreeSet<u64>,

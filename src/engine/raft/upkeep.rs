@@ -7,8 +7,8 @@ use ringfence_replica::Stopping;
 
 use super::{growth::Growth, handle::Raft, log_store::LogStore, snapshots::Snapshots};
 
-/// How much of the log before the newest snapshot is kept for members that lag a little. The
-/// tighter of the two limits applies.
+/// Limits how many entries stay in the log although the newest snapshot covers them. Slightly
+/// lagging members need those entries. The tighter of the two limits applies.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
     /// The maximum number of entries to keep.

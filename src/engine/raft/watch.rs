@@ -1,7 +1,7 @@
 //! A watch channel that wakes its receivers in the order in which they began to wait.
 //!
 //! tokio's watch channel picks among several waiter lists with randomness that no seed controls.
-//! With it, two simulation runs of the same seed would differ.
+//! Two simulation runs with the same seed would therefore differ if they used that channel.
 
 use std::{
     collections::BTreeMap,
@@ -77,7 +77,7 @@ impl Watch for Watching {
     }
 }
 
-/// A read guard for the newest value. It blocks senders until it is dropped.
+/// A read guard for the newest value. Senders block while the guard exists.
 pub struct Borrowed<'a, T>(RwLockReadGuard<'a, T>);
 
 impl<T> Deref for Borrowed<'_, T> {
@@ -189,8 +189,8 @@ impl<T> Future for Changed<'_, T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let shared = self.receiver.shared.clone();
-        // Check the version under the waiters' lock, so that a sender that changes it afterwards
-        // finds the waker.
+        // Check the version under the waiters' lock, so that any sender that bumps the version
+        // afterwards finds this future's waker.
         let mut waiting = shared.waiting.lock();
         let version = shared.version.load(Ordering::Acquire);
         if version != self.receiver.seen {

@@ -1,14 +1,14 @@
-//! Briefly delays the next log entry, or the next round of reads, so that clients that were just
-//! answered can join it. The idea is that of PostgreSQL's `commit_delay` and `commit_siblings`.
+//! Briefly delays the next batch (a log entry, or a round of reads), so that clients that were just
+//! answered can join it. PostgreSQL's `commit_delay` and `commit_siblings` use the same idea.
 //!
-//! Clients that write again as soon as they are answered split into two groups: one group's entry
-//! is in flight while the other group queues. An entry costs the same however many writes it holds,
-//! so a short delay that merges the groups saves half of the entries.
+//! Clients that write again as soon as they are answered tend to form two groups: one group's entry
+//! is in flight while the other group's writes are queued. An entry costs the same however many
+//! writes it holds, so a short delay that merges the groups halves the number of entries.
 //!
-//! The delay pays off only if those clients really write again. The next entry shows whether they
-//! did: if it carries nearly all of them, hardly any write arrives while it is in flight. If writes
-//! arrive independently of the answers, a delay only wastes time, so it is tried less and less
-//! often.
+//! The delay pays off only if those clients really write again. The delayed entry shows whether
+//! they did: if it includes nearly all of the clients, hardly any new write arrives while it is in
+//! flight. If writes arrive independently of the answers, a delay only wastes time, so delays are
+//! tried less and less often.
 
 use std::time::Duration;
 
@@ -17,24 +17,25 @@ use tokio::time::Instant;
 /// The default delay, counted from the last request's arrival. Timers have a resolution of 1 ms, so
 /// the real delay can be 1 ms longer.
 const DELAY: Duration = Duration::from_millis(1);
-/// The delay for large batches. It is about the CPU time needed to answer that many clients.
+/// The delay for large batches. It is about the CPU time needed to answer the clients in such a
+/// batch.
 const DELAY_FOR_MANY: Duration = Duration::from_millis(3);
 /// The longest delay, even if requests keep arriving.
 const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The smallest batch that is delayed. A single client has no others to wait for.
 const BATCH_MIN: usize = 2;
 /// After a delay that didn't pay off, this many batches are sent without a delay. The number
-/// doubles each time, up to the maximum.
+/// doubles after each further useless delay, up to `PAUSE_MAX`.
 const PAUSE_MIN: u32 = 1;
 const PAUSE_MAX: u32 = 1024;
-/// From this target size on, a batch counts as complete once three quarters of the expected
-/// requests have arrived.
+/// A batch whose target size is at least this counts as complete once three quarters of the
+/// expected requests have arrived.
 pub const MANY: usize = 16;
 /// After this many consecutive delays that paid off, the pause between delays is reset to its
 /// minimum. For a batch of at least [`MANY`] requests, one such delay is enough.
 const PROVEN: u32 = 4;
 
-/// Decides whether to delay the next batch, from the results of earlier delays.
+/// Decides whether to delay the next batch, based on the results of earlier delays.
 #[derive(Debug)]
 pub struct BatchDelay {
     delay: Duration,
@@ -42,11 +43,12 @@ pub struct BatchDelay {
     target: Option<Target>,
     /// The number of consecutive delays that paid off.
     paid: u32,
-    /// Whether the last delay was an immediate second try, with a larger target.
+    /// Whether the last delay was an immediate retry of the delay before it, with a larger target
+    /// size.
     repeated: bool,
-    /// The batches that remain before the next delay is tried.
+    /// The number of batches to send without a delay before a delay is tried again.
     pausing: u32,
-    /// The length of the next pause, in batches.
+    /// The number of batches to send without a delay the next time that a delay doesn't pay off.
     pause: u32,
 }
 
@@ -85,9 +87,9 @@ impl BatchDelay {
         let clients = unblocked + queued;
         let target = self.target.take();
         let paid = target.is_some_and(|target| target.paid(answered, queued, now));
-        // The batch reached its target size, but more requests followed. Their clients may have
-        // been waiting for replies when the target was set, so the target was too small. Delay once
-        // more.
+        // The batch reached its target size, but more requests followed. Their clients may still
+        // have been waiting for replies when the target was set, in which case the target was too
+        // small. So try one more delay.
         let repeat = !paid && !self.repeated && target.is_some_and(|target| answered >= most(target.requests));
         self.repeated = repeat;
         if !paid {
@@ -117,14 +119,15 @@ impl BatchDelay {
         if requests < MANY { self.delay } else { self.delay.max(DELAY_FOR_MANY) }
     }
 
-    /// Restarts the delay, because some of the clients that it waits for were busy until now.
+    /// Restarts the delay, because some of the expected clients were busy until now.
     pub fn restart(&mut self, now: Instant) {
         if let Some(target) = self.target {
             self.target = Some(Target { until: now + self.delay_for(target.requests), ..target });
         }
     }
 
-    /// If the next batch is being delayed, returns how many requests it waits for, and until when.
+    /// If the next batch is being delayed, returns the number of requests to wait for, and the end
+    /// of the delay.
     pub fn target(&self, now: Instant) -> Option<(usize, Instant)> {
         self.target.filter(|target| now < target.until).map(|target| (target.requests, target.until))
     }
@@ -145,8 +148,9 @@ impl BatchDelay {
 }
 
 impl Target {
-    /// Whether the delay paid off for the batch that has just been answered. It did if few requests
-    /// arrived while the batch was in flight, and at a lower rate than during the delay.
+    /// Whether the delay paid off for the batch that has just been answered. A delay paid off if
+    /// few requests arrived while the batch was in flight, and they arrived at a lower rate than
+    /// during the delay.
     fn paid(&self, batch: usize, arrived_since: usize, now: Instant) -> bool {
         let left = self.left.unwrap_or(self.begun);
         let (delayed, on_its_way) = (left - self.begun, now - left);
@@ -171,8 +175,8 @@ mod tests {
 
     /// Simulates a series of entries, and returns each entry's size and whether it was delayed.
     /// `back` is the number of clients that write again as soon as they are answered. `others` is
-    /// the number of independent writes that arrive while an entry is in flight, and again during a
-    /// useless delay.
+    /// the number of independent writes that arrive while an entry is in flight. The same number
+    /// arrives during each useless delay.
     fn entries(back: usize, others: usize) -> Vec<(usize, bool)> {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         // The clients start as two groups of equal size.
@@ -218,8 +222,8 @@ mod tests {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
         let (mut in_vain, mut carried) = (0, 4);
         for entry in 0..1000 {
-            // Four clients always write again at once. Every third time a fifth client writes, and
-            // doesn't write again.
+            // Four clients always write again at once. A fifth client writes once during every
+            // third entry, and doesn't follow up with another write.
             let fifth = usize::from(entry % 3 == 0);
             delay.answered(carried, carried, fifth, now);
             let (wanted, _) = delay.target(now).unwrap_or((0, now));
@@ -232,14 +236,14 @@ mod tests {
     #[test]
     fn clients_that_were_in_flight_join_the_next_target() {
         let (mut delay, now) = (BatchDelay::default(), Instant::now());
-        // 22 clients always write again at once, and ten of them are in flight.
+        // 22 clients always write again at once, and ten of them have a write in flight.
         delay.answered(3, 3, 9, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(12));
         delay.answered(12, 12, 10, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(21));
         delay.answered(21, 21, 1, now);
         assert_eq!(delay.target(now).map(|(wanted, _)| wanted), Some(21));
-        // The delay isn't repeated a second time.
+        // There is only one immediate retry of the delay.
         delay.answered(21, 21, 20, now);
         assert!(delay.target(now).is_some());
         delay.answered(40, 40, 40, now);
@@ -278,8 +282,8 @@ mod tests {
 
     #[test]
     fn a_long_delay_for_independent_writes_does_not_pay() {
-        // All clients come back each time, and ten more arrive during each entry. The entries leave
-        // after these delays.
+        // All clients write again after each entry, and ten more requests arrive while it is in
+        // flight. The entries are sent after the delays in `waits_ms`.
         let is_waited_for_again = |waits_ms: [u64; 2]| {
             let (mut delay, begun) = (BatchDelay::default(), Instant::now());
             let at = |ms| begun + Duration::from_millis(ms);

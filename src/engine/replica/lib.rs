@@ -2,9 +2,9 @@
 //! revision.
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
-//! see each entry once, in order. The crate also has the few things that both raft and the service
-//! need: the signal that the server [stops](Stopping), the [delay of a batch](BatchDelay), and
-//! [`blocking()`] work.
+//! see each entry once, in order. The crate also has three helpers that both raft and the service
+//! need: the server's [stop signal](Stopping), the [batch delay](BatchDelay), and [`blocking()`],
+//! which runs blocking work.
 
 mod batch_delay;
 mod blocking;

@@ -1,8 +1,10 @@
 //! This node's applied state. Only raft's state machine changes it.
 //!
-//! Invariants: the applied index only grows, except where [`Replica::install`] replaces the whole
-//! state; observers see every entry once, in order, with the state already updated; a wait for an
-//! entry ends only after the observers were called for that entry.
+//! Invariants:
+//!
+//! - The applied index only grows, except when [`Replica::install`] replaces the whole state.
+//! - Observers see every entry once, in order, with the state already updated.
+//! - A task that waits for an entry wakes only after the observers were called for that entry.
 
 use std::sync::{
     Arc,
@@ -19,15 +21,15 @@ use ringfence_core::{
 
 use crate::Waits;
 
-/// A listener for applied entries, such as the watch hub.
+/// A listener for applied entries. The watch hub is one example.
 ///
 /// The calls come from raft's state machine, one at a time, with the state already updated. They
 /// must be quick and must not wait: no entry is applied meanwhile.
 pub trait Observer: Send + Sync {
     /// Called after the entry with this index was applied.
     fn applied(&self, index: u64, outcome: &Outcome);
-    /// Called for each applied entry like `applied`, with the entry's requests and the leader that
-    /// wrote it.
+    /// Like `applied`, this is called for each applied entry. It also gets the entry's requests and
+    /// the id of the leader that wrote the entry.
     fn decided(&self, _leader: u64, _index: u64, _entry: &Entry, _outcome: &Outcome) {}
     /// Called after the whole state was replaced by a snapshot that covers the log up to this
     /// index.
@@ -43,8 +45,8 @@ pub struct Replica {
     level: AtomicU32,
     /// A copy of the instance id that is read without the lock.
     instance: AtomicU64,
-    /// The revision of the access rules, shifted left by one, with whether they are enforced in the
-    /// lowest bit. It is an atomic, because every request reads it.
+    /// The access rules' status, packed into one atomic because every request reads it. The lowest
+    /// bit says whether the rules are enforced, and the higher bits hold their revision.
     rules: AtomicU64,
     /// Held while an entry is applied, so that observers are called one at a time and in order.
     observers: RwLock<Vec<Arc<dyn Observer>>>,
@@ -74,13 +76,14 @@ impl Replica {
         })
     }
 
-    /// Adds an observer. It sees what is applied from now on; call it before the node starts.
+    /// Adds an observer, which sees only the entries that are applied from now on. Call this before
+    /// the node starts.
     pub fn observe(&self, observer: Arc<dyn Observer>) {
         self.observers.write().push(observer);
     }
 
     /// Applies the entry at this index. `entry` is `None` for blank and membership entries. Only
-    /// raft calls it, in log order.
+    /// raft calls this method, in log order.
     pub fn apply(&self, index: u64, entry: Option<&Entry>) -> Outcome {
         self.apply_of(0, index, entry)
     }
@@ -118,8 +121,8 @@ impl Replica {
         outcome
     }
 
-    /// Replaces the whole state. Called by raft alone: at start from the newest snapshot file, and
-    /// when the leader sends one.
+    /// Replaces the whole state with a snapshot's. Only raft calls this: at startup with the newest
+    /// snapshot file, and when the leader sends a snapshot.
     pub fn install(&self, index: u64, state: State) {
         let observers = self.observers.write();
         let StatsAnswer { revision, level, .. } = state.read(&Stats).unwrap_or_default();
@@ -145,8 +148,8 @@ impl Replica {
         self.rules.store(rules << 1 | u64::from(enforced), Ordering::Release);
     }
 
-    /// Returns the revision of the current access rules, and whether they are enforced. After a
-    /// change of the rules, it is updated before any observer is called.
+    /// Returns the revision of the current access rules, and whether they are enforced. When the
+    /// rules change, the returned value is updated before any observer is called.
     pub fn rules(&self) -> InForceAnswer {
         let rules = self.rules.load(Ordering::Acquire);
         InForceAnswer { rules: rules >> 1, enforced: rules & 1 == 1 }
@@ -163,14 +166,14 @@ impl Replica {
         self.revisions.reached(revision);
     }
 
-    /// Planted bug: shows observers an entry's effect before it is committed.
+    /// Planted bug: shows observers an entry's effect before the entry is committed.
     #[cfg(madsim)]
     pub fn foresee(&self, entry: &Entry) {
         if ringfence_probes::plant!(UncommittedEvent) {
             let (_, mut state) = self.state();
             let outcome = state.apply(entry);
-            // Use index 0, which no real entry with requests has, so that the checkers can
-            // recognise the event.
+            // Use index 0 so that the checkers can recognise the event: no real entry with requests
+            // has that index.
             for observer in self.observers.write().iter() {
                 observer.applied(0, &outcome);
             }
@@ -200,8 +203,8 @@ impl Replica {
         state.read(query)
     }
 
-    /// Drops up to `versions_max` versions from memory that were already written to a file; see
-    /// [`State::spill`]. Returns whether more are left.
+    /// Frees the memory of up to `versions_max` key versions that were already written to a file;
+    /// see [`State::spill`]. Returns whether more such versions are left.
     pub fn spill(&self, spilled: &mut SpilledBatch, versions_max: usize) -> bool {
         self.applied.write().state.spill(spilled, versions_max)
     }
@@ -211,14 +214,16 @@ impl Replica {
         self.applied.read().state.read(&Memory).unwrap_or_default()
     }
 
-    /// The state, with the index of the last entry in it. Cheap: the maps share structure.
+    /// Returns the index of the last applied entry, and a clone of the state. The clone is cheap,
+    /// because the maps share structure.
     pub fn state(&self) -> (u64, State) {
         let applied = self.applied.read();
         (applied.index, applied.state.clone())
     }
 
-    /// Calls `action` between two entries, with the state and its revision. Observers have seen
-    /// everything in that state, and see nothing more until `action` returns, so it must be quick.
+    /// Calls `action` with the state and its revision, while no entry is being applied. Observers
+    /// have seen everything in that state. No further entry is applied until `action` returns, so
+    /// `action` must be quick.
     pub fn between_entries<T>(&self, action: impl FnOnce(State, Revision) -> T) -> T {
         let _no_entry_is_applied = self.observers.read();
         let applied = self.applied.read();
@@ -252,14 +257,14 @@ impl Replica {
         self.applied.read().revision
     }
 
-    /// Waits until the entry at this index is applied. Cancel safe. It has no timeout, so the
-    /// caller needs one.
+    /// Waits until the entry at this index is applied. Cancel safe. There is no timeout, so the
+    /// caller must add one.
     pub async fn wait_applied(&self, index: u64) {
         self.indexes.wait(index, || self.applied()).await;
     }
 
-    /// Waits until this revision is applied. Cancel safe. It has no timeout, so the caller needs
-    /// one.
+    /// Waits until this revision is applied. Cancel safe. There is no timeout, so the caller must
+    /// add one.
     pub async fn wait_revision(&self, revision: Revision) {
         self.revisions.wait(revision, || self.revision()).await;
     }

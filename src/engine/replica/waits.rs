@@ -1,8 +1,8 @@
 //! Waits until a counter, such as the applied index or the revision, reaches a number.
 //!
-//! Only waiters whose number was reached are woken: the lowest number first, and equal ones in the
-//! order of their arrival. So the order is the same in every run of a simulation, and applying an
-//! entry doesn't touch the waiters for later entries.
+//! Only waiters whose number was reached are woken: those with the lowest number first, and those
+//! with the same number in order of arrival. So the order is the same in every run of a simulation,
+//! and applying an entry doesn't touch the waiters for later entries.
 
 use std::collections::BTreeMap;
 

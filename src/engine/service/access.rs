@@ -34,7 +34,8 @@ impl Service {
     /// Returns the caller's identity and roles.
     ///
     /// # Errors
-    /// [`ServiceError::Unidentified`], also while rules aren't enforced; or a read error.
+    /// [`ServiceError::Unidentified`] if the caller's credentials are invalid, even while rules
+    /// aren't enforced. Also fails if the read fails.
     pub async fn standing(&self) -> Result<Standing, ServiceError> {
         self.member().catch_up().await?;
         self.local_standing()
@@ -81,7 +82,8 @@ impl Service {
         Ok(self.member().replica.rules().enforced)
     }
 
-    /// Whether the rules give a user these permissions, even if they aren't enforced.
+    /// Whether the rules give a user these permissions, regardless of whether the rules are
+    /// enforced.
     ///
     /// # Errors
     /// [`ServiceError::Forbidden`] if the caller asks about another user and isn't an admin.
@@ -93,11 +95,13 @@ impl Service {
         Ok(Principal::named(user).authorize(&self.member().replica, &needs).is_ok())
     }
 
-    /// Changes users, roles or rules, and returns their new revision. `change` gets the current
-    /// users and roles, and is called again if another caller changes them meanwhile.
+    /// Changes users, roles or rules, and returns the rules' new revision. The `change` closure
+    /// receives the current users and roles. It is called again if another caller modifies the
+    /// users or roles meanwhile.
     ///
     /// # Errors
-    /// The refusal of the change; [`ServiceError::Forbidden`] unless the caller is an admin.
+    /// A refusal if the change is invalid; [`ServiceError::Forbidden`] unless the caller is an
+    /// admin.
     pub async fn change_access(
         &self,
         change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
@@ -152,8 +156,8 @@ impl Service {
     }
 
     /// Logs in like [`Service::login`], but checks the password against the local state if no
-    /// leader answers. A token for an outdated password fails on every member that has applied the
-    /// change.
+    /// leader answers. The local state may still have an old password, but the resulting token is
+    /// then rejected by every member that has applied the password change.
     ///
     /// # Errors
     /// As [`Service::login`].
@@ -193,7 +197,8 @@ impl Service {
         own.change_rules(Vec::new(), &change).await
     }
 
-    /// Hashes a password for the state. The record reveals neither the password nor a token.
+    /// Hashes a password into the record that the state stores. Neither the password nor a login
+    /// token can be derived from the record.
     ///
     /// # Errors
     /// The password is empty or too long, or this member is stopping.

@@ -44,8 +44,8 @@ impl Account {
         self.figures().0
     }
 
-    /// Returns this member's status. On the leader it also returns each other member's lag, in log
-    /// entries.
+    /// Returns this member's status. On the leader it also returns how many log entries each of the
+    /// other members is behind.
     fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let status = self.node.status();
         // Read the index and the statistics from the same state, so that equal indexes mean equal
@@ -133,8 +133,8 @@ impl AccountSlot {
         self.figures().0
     }
 
-    /// Returns this member's status. On the leader it also returns each other member's lag in log
-    /// entries, by node id.
+    /// Returns this member's status. On the leader it also returns how many log entries each of the
+    /// other members is behind, by node id.
     pub fn figures(&self) -> (v1::MemberStatus, BTreeMap<u64, u64>) {
         let starting = || {
             let error = "it is starting, and is still reading its data".to_owned();

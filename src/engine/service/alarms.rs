@@ -12,12 +12,12 @@ pub(crate) fn message(alarm: Alarm) -> v1::Alarm {
     v1::Alarm { kind: alarm.kind.name().to_owned(), message: alarm.message, since_wall_ms }
 }
 
-/// Returns the alarm's kind, or `None` if this version doesn't know it.
+/// Returns the alarm's kind, or `None` if this version doesn't know that kind.
 pub fn kind(alarm: &v1::Alarm) -> Option<AlarmKind> {
     AlarmKind::ALL.into_iter().find(|kind| kind.name() == alarm.kind)
 }
 
-/// Whether the member raises an alarm of this kind.
+/// Whether the member reports an active alarm of this kind.
 pub fn has(status: &v1::MemberStatus, kind: AlarmKind) -> bool {
     status.alarms.iter().any(|alarm| alarm.kind == kind.name())
 }

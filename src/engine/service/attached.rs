@@ -16,9 +16,9 @@ use crate::{
 type Result<T> = std::result::Result<T, ServiceError>;
 
 impl Service {
-    /// Renews a session for the connection that opened or attached it. Never pass an id that a
-    /// client has merely sent in a request. Returns the TTL in milliseconds, or `None` if the
-    /// session isn't alive.
+    /// Renews a session on behalf of the connection that opened or attached it. This doesn't check
+    /// ownership, so never pass an id that a client has merely sent in a request. Returns the TTL
+    /// in milliseconds, or `None` if the session isn't alive.
     ///
     /// # Errors
     /// As [`Service::renew`].
@@ -26,9 +26,9 @@ impl Service {
         Ok(self.renew_any_kind(vec![id]).await?.pop().flatten())
     }
 
-    /// Creates the tree's root if necessary, and any of the protocol's empty system nodes that this
-    /// member lacks. Needs no permission. Returns false if ordinary keys already occupy the tree's
-    /// key range.
+    /// Creates the tree's root and the protocol's empty system nodes, if they are missing from this
+    /// member's state. Needs no permission. Returns false if ordinary keys already occupy the
+    /// tree's key range.
     ///
     /// # Errors
     /// As [`Service::write`].
@@ -56,7 +56,8 @@ impl Service {
         Ok(!matches!(results, Err(Failure { error: NodeError::HasChildren, .. })))
     }
 
-    /// Waits until this member has applied every acknowledged write. It doesn't count as a request.
+    /// Waits until this member has applied every acknowledged write. The call isn't counted as a
+    /// client request.
     ///
     /// # Errors
     /// [`ServiceError::Read`], [`ServiceError::Apart`].
@@ -64,7 +65,7 @@ impl Service {
         self.member().catch_up().await
     }
 
-    /// Counts a read that the protocol answers itself, and checks the caller's permission.
+    /// Counts a read that the protocol's own code answers, and checks the caller's permission.
     ///
     /// # Errors
     /// [`ServiceError::Bounded`], [`ServiceError::Forbidden`].
@@ -81,7 +82,8 @@ impl Service {
         authorization::check(self.member(), self.principal(), request).is_ok()
     }
 
-    /// Counts a watch that the protocol keeps itself, until the returned value is dropped.
+    /// Counts a watch against the caller's quota, until the returned value is dropped. This is for
+    /// watches that the protocol's own code manages.
     ///
     /// # Errors
     /// [`ServiceError::Bounded`].
@@ -89,7 +91,7 @@ impl Service {
         self.quotas().watch(self.principal())
     }
 
-    /// Runs a long read on a blocking thread. It queues with the long reads of all other protocols.
+    /// Runs a long read on a blocking thread. The long reads of all protocols share one queue.
     ///
     /// # Errors
     /// [`ServiceError::Read`] if the queue is full.

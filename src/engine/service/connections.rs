@@ -1,4 +1,4 @@
-//! Calls for protocols in which a connection logs in once, such as Redis'.
+//! Calls for protocols in which a connection logs in once, such as Redis.
 
 use crate::{
     authorization::{self, Need},
@@ -7,11 +7,12 @@ use crate::{
 };
 
 impl Service {
-    /// Checks a user's password, and returns that user's service. The login is valid until the
-    /// password changes. The simulation has no passwords, and accepts any.
+    /// Checks a user's password, and returns a `Service` that acts as that user. The login is valid
+    /// until the password changes. The simulation has no passwords, so there every password is
+    /// accepted.
     ///
     /// # Errors
-    /// [`ServiceError::Unidentified`] if the name or the password is wrong; an error of a read.
+    /// [`ServiceError::Unidentified`] if the name or the password is wrong; or a read error.
     pub async fn log_in(&self, user: String, password: String) -> Result<Self, ServiceError> {
         self.member().catch_up().await?;
         #[cfg(madsim)]
@@ -21,10 +22,11 @@ impl Service {
         Ok(self.for_principal(principal))
     }
 
-    /// Checks a permission. Catches up with the cluster before it refuses, and records the refusal.
+    /// Checks that the caller has a permission. Before refusing, catches up with the cluster and
+    /// checks again. A refusal is recorded in the audit trail.
     ///
     /// # Errors
-    /// [`ServiceError::Forbidden`], [`ServiceError::Unidentified`], or an error of a read.
+    /// [`ServiceError::Forbidden`], [`ServiceError::Unidentified`], or a read error.
     pub async fn require(&self, need: &Need) -> Result<(), ServiceError> {
         self.audited(self.member().confirm(|| authorization::check(self.member(), self.principal(), need)).await)
     }

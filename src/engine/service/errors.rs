@@ -1,4 +1,5 @@
-//! The service's errors, independent of the protocol. Each protocol translates them into its own.
+//! The service's errors, independent of the protocol. Each protocol translates them into its own
+//! error codes.
 
 use std::borrow::Cow;
 
@@ -9,8 +10,8 @@ use crate::{proposer::WriteError, reader::ReadError};
 /// Why a request failed.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum ServiceError {
-    /// The state machine refused the request, or the request failed the same limit checks before it
-    /// was proposed.
+    /// The state machine refused the request. The service also returns this before proposing, if
+    /// the request exceeds one of the state machine's limits.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// A write got no reply from the state machine.
@@ -32,7 +33,7 @@ pub enum ServiceError {
     Forbidden {
         /// The caller; empty if anonymous.
         principal: String,
-        /// The forbidden action, with its object.
+        /// The forbidden action and its target, such as a key.
         what: String,
     },
     /// The caller's credentials are invalid: a bad token, or a wrong password. Nothing was done.
@@ -50,7 +51,7 @@ pub enum ServiceError {
         limit: u32,
         /// The quota's unit, such as `watches`.
         what: &'static str,
-        /// The time after which to retry, in milliseconds.
+        /// How long to wait before retrying, in milliseconds.
         retry_after_ms: u64,
     },
     /// The caller has used up its quota of keys or bytes. Nothing was done.

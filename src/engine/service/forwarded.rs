@@ -18,7 +18,7 @@ use crate::{
     reader::{ReadError, Reader},
 };
 
-/// Serves the peer port with this member's proposer and reader.
+/// Handles requests from the peer port by passing them to this member's proposer and reader.
 pub struct Forwarded {
     proposer: Proposer,
     reader: Reader,

@@ -23,8 +23,9 @@ pub struct FreshClock {
 }
 
 impl FreshClock {
-    /// Waits until this member has applied an entry that was stamped after this call, and every
-    /// write that was acknowledged before it. Cancel safe.
+    /// Waits until this member has applied an entry whose timestamp was taken after this call
+    /// began. By then the member has also applied every write that was acknowledged before the
+    /// call. Cancel safe.
     ///
     /// # Errors
     /// No leader answered in time. [`may_be_done`](ServiceError::may_be_done) is always false for

@@ -1,4 +1,4 @@
-//! The response header: the cluster, the member and the revision that answered.
+//! The response header: it says which cluster and member answered, and at which revision.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::{errors::ServiceError, reader::ReadError};
 pub struct Header {
     /// The cluster's id.
     pub cluster: u64,
-    /// The cluster's instance id; 0 until this member has applied one.
+    /// The cluster's instance id; 0 until this member has applied the entry that sets the id.
     pub instance: u64,
     /// The member's id.
     pub member: u64,
@@ -53,7 +53,7 @@ impl Headers {
     }
 
     /// Converts the error of a linearizable read. If this member's state has diverged from the
-    /// leader's, it reports that instead of "no leader".
+    /// leader's, reports the divergence instead of "no leader".
     pub(crate) fn explain(&self, error: ReadError) -> ServiceError {
         if error != ReadError::NoLeader || !self.consensus.differs() {
             return error.into();

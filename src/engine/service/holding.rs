@@ -1,5 +1,5 @@
-//! Measures how long locks and elections are held. It follows the applied log, so it covers every
-//! way in which a claim can end.
+//! Measures how long locks and elections are held. The measurement reads the applied log, so it
+//! sees every claim that ends, whatever the cause.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -18,10 +18,10 @@ use crate::proposer::ConsensusSlot;
 const PAGE: usize = 1000;
 
 /// Tracks the current owners of all locks. Only the leader records the metric, but every member
-/// tracks owners, since it may become the leader.
+/// tracks owners, since any member may become the leader.
 pub struct Holding {
     consensus: ConsensusSlot,
-    /// When each claim was granted, by the leaders' wall clock. Several claims share a token and
+    /// When each claim was granted, by the leader's wall clock. Several claims share a token and
     /// session only if one transaction made them, and those count as one hold.
     owners: Mutex<HashMap<(Token, SessionId), u64>>,
 }
@@ -46,7 +46,7 @@ impl Observer for Holding {
         let held: Vec<u64> = ended.map(|granted_ms| entry.wall_ms.saturating_sub(granted_ms)).collect();
         drop(owners);
         // Record only on the leader. That also skips the entries replayed at startup, which were
-        // measured before.
+        // already measured before the restart.
         if !held.is_empty() && self.consensus.get().is_some_and(|node| node.leadership().is_me) {
             held.into_iter().for_each(|ms| LOCK_HOLD.took(Duration::from_millis(ms)));
         }

@@ -1,12 +1,12 @@
-//! Sets of keys or lock names, as a caller's rules grant them.
+//! Sets of keys or lock names, such as those that a caller's rules give access to.
 
 use bytes::Bytes;
 use ringfence_core::Span;
 
-/// An interval's start and exclusive end; `None` if unbounded.
+/// An interval's start and exclusive end. The end is `None` if the interval has no upper bound.
 pub(crate) type Interval = (Bytes, Option<Bytes>);
 
-/// A set of keys, as sorted intervals that don't touch.
+/// A set of keys, as sorted intervals that neither overlap nor adjoin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Interval>);
 
@@ -26,7 +26,7 @@ impl KeySet {
         Self(merged)
     }
 
-    /// The set's parts in order, each in its simplest form.
+    /// Returns the set's intervals in order, each as the simplest `Span` that describes it.
     pub fn spans(&self) -> impl Iterator<Item = Span> {
         self.0.iter().cloned().map(span)
     }

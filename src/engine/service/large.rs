@@ -2,8 +2,8 @@
 //! memory budget.
 //!
 //! An answer's size is known only after the read. If the answer doesn't fit the budget, it is
-//! dropped, and read again once budget is free. So waiting requests hold no memory for their
-//! answers, and are answered from a newer state.
+//! dropped, and the read is repeated once enough memory is free. So a waiting request holds no
+//! memory for its answer, and is eventually answered from a newer state.
 
 use ringfence_core::{
     KeyVersion, Refusal,
@@ -53,7 +53,8 @@ impl Large for WholeRange {
     }
 }
 
-/// A key's history, together with the statistics that give the compacted revision.
+/// A key's history, read together with the statistics, which say up to which revision the history
+/// was compacted.
 impl Large for (KeyHistory, Stats) {
     fn size((history, _): &(HistoryAnswer, StatsAnswer)) -> Size {
         size_of(&history.versions)
@@ -72,8 +73,8 @@ pub struct Counted<A> {
     pub answer: A,
     /// The header of the state that answered.
     pub header: Header,
-    /// The answer's share of the budget. Keep it until the client has received the answer. Small
-    /// answers have none.
+    /// The answer's share of the budget. Keep this permit until the client has received the answer.
+    /// Small answers need no permit.
     pub held: Option<AnswerPermit>,
 }
 
@@ -109,8 +110,8 @@ pub(crate) async fn read_in_turn<S: Clone + Send + 'static, Q: Large>(
     }
 }
 
-/// Charges an answer to the permit already held, or else to the budget. If the answer doesn't fit,
-/// returns its size as the error.
+/// Accounts for an answer's memory. Uses the permit `held` if it is large enough, or else takes a
+/// new permit from the budget. If the answer doesn't fit, returns its size as the error.
 fn fit<Q: Large>(
     budgets: &LongReads,
     (answer, header): (Q::Answer, Header),

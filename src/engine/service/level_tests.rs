@@ -1,5 +1,5 @@
 //! Tests that a request which needs a newer feature level than the cluster has is refused before it
-//! enters the log. Older members would stop when they read it.
+//! enters the log. Older members would stop when they read such a request.
 
 use ringfence_core::{Command, Entry, Op, Put, Refusal, Reply, Txn, levels::LEVEL_ETCD};
 

@@ -1,10 +1,10 @@
-//! Raises the cluster's feature level when all members support a higher one, and gives a new
-//! cluster its random instance id.
+//! Raises the cluster's feature level when all members support a higher one, and assigns a random
+//! instance id to a new cluster.
 //!
-//! While the leader supports a higher level than the cluster uses, it polls the members for their
-//! levels. All members must answer, including learners, because a silent member may run an older
-//! version. If a member is added meanwhile and doesn't support the new level, it stops and logs
-//! which version to install.
+//! While the leader supports a higher level than the cluster uses, the leader polls the members for
+//! their levels. All members must answer, including learners, because a silent member may run an
+//! older version. If a member is added meanwhile and doesn't support the new level, that member
+//! stops and logs which version to install.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -19,16 +19,17 @@ use crate::{limits::STATUS_TIMEOUT, proposer::Proposer};
 /// How often the leader polls the members. Upgrades take minutes, so polling faster gains nothing.
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// The polling interval in a new cluster, whose members may not answer yet. It is short because
-/// clients wait for the level.
+/// clients' writes are held back until the level is raised.
 const POLL_EVERY_WHEN_NEW: Duration = Duration::from_millis(50);
 
-/// How long a new cluster that has a leader delays writes while it waits for its instance id. The
-/// limit matters if a founding member stops right away: the id isn't set until that member returns,
-/// and the others must serve clients meanwhile.
+/// The longest that a new cluster holds back writes while it has a leader but no instance id yet.
+/// The limit matters if a founding member stops right away: the id isn't set until that member
+/// returns, and the other members must serve clients meanwhile.
 const INSTANCE_PATIENCE: Duration = Duration::from_secs(3);
 
-/// Returns the task that raises the level. Clients' writes are delayed until a new cluster has its
-/// instance id. A new cluster doesn't wait for answers from the founding members in `never_ran`.
+/// Returns the task that raises the level. In a new cluster, the task holds back clients' writes
+/// until the instance id is set. `never_ran` lists the founding members whose answers a new cluster
+/// doesn't wait for.
 pub fn run(
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
@@ -50,13 +51,13 @@ pub fn run(
     }
 }
 
-/// Whether the cluster still waits for its instance id. A cluster at an older level has no id
-/// either, but isn't new.
+/// Whether the cluster is new, which means that it still waits for its instance id. A cluster at a
+/// level below `LEVEL_INSTANCE` has no id either, but doesn't count as new.
 fn is_new(replica: &Replica) -> bool {
     replica.instance() == 0 && !(1..LEVEL_INSTANCE).contains(&replica.level())
 }
 
-/// Returns when the cluster has its id, or won't get it soon.
+/// Waits until the cluster has its instance id. Gives up if the id isn't going to be set soon.
 async fn await_instance(node: &dyn Membership, replica: &Replica) {
     let mut led_since = None;
     while node.level() >= LEVEL_INSTANCE && is_new(replica) {
@@ -73,7 +74,8 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
     loop {
         tokio::select! {
             biased;
-            // A new leader checks at once, so that a new cluster has its level from the start.
+            // A new leader polls the members at once, so that a new cluster's level is raised
+            // without delay.
             now = node.leadership_changed(&seen) => seen = now,
             () = sleep(if is_new(replica) { POLL_EVERY_WHEN_NEW } else { POLL_EVERY }) => {}
         }
@@ -97,15 +99,15 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
                 "all members support a higher level: raising the cluster's feature level"
             );
         }
-        // If this fails, the next round tries again.
+        // If this fails, the next poll tries again.
         if let Err(error) = proposer.propose_here(vec![command.into()]).await {
             tracing::debug!(?error, "the feature level could not be raised now");
         }
     }
 }
 
-/// The highest level that all members support; `None` if a member that isn't optional doesn't
-/// answer.
+/// Returns the highest level that all members support. Returns `None` if a member doesn't answer,
+/// unless `is_optional` is true for that member.
 async fn common(node: &dyn Membership, is_optional: impl Fn(u64) -> bool) -> Option<u32> {
     let own = node.status().id;
     let others = node.members().into_iter().filter(|member| member.id != own);

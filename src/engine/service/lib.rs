@@ -1,35 +1,39 @@
-//! The service layer that all protocols share. It is independent of the protocols and of consensus.
+//! The service layer that all protocols share. It depends neither on a protocol nor on a consensus
+//! implementation.
 //!
-//! **Words.** The *replica* is this member's copy of the state. A *refusal* is an answer of the
-//! state, the same on every member. An *error* is a failure on this member alone, and says whether
-//! the request may have been applied.
+//! **Terms.** The *replica* is this member's copy of the state. A *refusal* is the state machine's
+//! rejection of a request, and is the same on every member. An *error* is a failure on this member
+//! alone, and says whether the request may have been applied.
 //!
-//! **Layers.** Each imports only those below it.
+//! **Layers.** Each layer in this list imports only from the layers after it.
 //!
-//! | files | job | |---|---|
-//! | [`streams`], `access`, [`members`] | watches, held locks, users and members, for one caller |
-//! | `attached` | renewals and reads for sessions that belong to a connection |
-//! | `connections`, `session_pool`, `fresh_clock` | logins, request numbers and time, for Redis |
-//! | `write_path` | the steps of every write: count → check → admit → propose → retry → audit |
-//! | [`service`] | the calls of one caller, and the steps of a read |
-//! | [`authorization`], [`quotas`], [`audit`], `identity`, `waiting` | one step of a request each |
-//! | [`member`] | the parts that serve every caller alike |
-//! | [`proposer`], [`reader`], [`watch`] | the write, read and watch paths |
+//! - [`streams`], `access` and [`members`] serve one caller's requests about watches, held locks,
+//!   users and members.
+//! - `attached` serves renewals and reads for sessions that belong to a connection.
+//! - `connections`, `session_pool` and `fresh_clock` give the Redis protocol its logins, request
+//!   ids and current time.
+//! - `write_path` runs the steps of every write: count → check → admit → propose → retry → audit.
+//! - [`service`] defines the calls that a caller can make, and runs the steps of a read.
+//! - [`authorization`], [`quotas`], [`audit`], `identity` and `waiting` each implement one step of
+//!   a request.
+//! - [`member`] holds the components that all callers share.
+//! - [`proposer`], [`reader`] and [`watch`] implement the write, read and watch paths.
 //!
-//! **A write.** A protocol gives a command to [`Service::write`]. The proposer puts it into a
-//! batch. The leader stamps the batch with the state's clock and proposes it to
-//! [consensus](ringfence_consensus); a follower forwards it to the leader. The changes go to the
-//! hub, which wakes watches and waiters.
+//! **A write.** A protocol gives a command to [`Service::write`], and the proposer puts the command
+//! into a batch. A follower forwards the batch to the leader. The leader stamps the batch with the
+//! state's clock and proposes it to [consensus](ringfence_consensus). The resulting changes go to
+//! the watch hub, which wakes watches and lock waiters.
 //!
 //! **A read.** The reader waits until the replica is fresh enough, and the replica answers.
 //!
-//! **Callers.** The server holds [`Callers`], and gives a protocol the [`Service`] of each caller.
+//! **Callers.** The server holds [`Callers`], from which it creates one [`Service`] per caller for
+//! the protocols.
 //!
 //! **Invariants.** A write is resent only if it certainly wasn't applied, or if it is idempotent.
-//! An answer's header has the revision of the state that the answer was made from.
+//! An answer's header has the revision of the state that the answer was read from.
 //!
 //! [`levels`], [`spilling`] and [`state_bound`] run in the background. So does `history`, which
-//! operators read through `visible`.
+//! operators read through the `visible` module.
 
 mod access;
 pub mod account;

@@ -1,4 +1,5 @@
-//! The locks with the longest waits, for operators. One search can serve many callers.
+//! The locks with the longest waits, for operators. The result of one search can be shown to many
+//! callers.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -11,7 +12,7 @@ use crate::{
     authorization::{self, everything},
 };
 
-/// Queues with their oldest waiters, the longest wait first.
+/// Lock queues, each with its oldest waiter. The queue whose waiter has waited longest comes first.
 #[derive(Default)]
 pub struct LongestWaits(Vec<(QueueSummary, ClaimView)>);
 
@@ -32,7 +33,8 @@ impl LongestWaits {
         Self(waits.collect())
     }
 
-    /// When the longest wait began. It reveals no name, so it needs no permission.
+    /// When the longest wait began. The time reveals no lock name, so reading it needs no
+    /// permission.
     pub fn since_wall_ms(&self) -> Option<u64> {
         self.0.first().map(|(_, waiter)| waiter.claimed_wall_ms)
     }

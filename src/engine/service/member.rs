@@ -37,7 +37,7 @@ pub enum Leaving {
     /// The server was told to stop.
     #[error("this member is stopping")]
     Stopping,
-    /// The member reaches no leader with a quorum, so it may miss changes.
+    /// The member can't reach a leader that has a quorum, so it may miss changes.
     #[error("this member has lost contact with the cluster")]
     CutOff,
 }
@@ -49,7 +49,7 @@ impl From<Leaving> for ServiceError {
 }
 
 impl Member {
-    /// Creates a member from its parts. Call it within the runtime.
+    /// Creates a member from its parts. Must be called inside a tokio runtime.
     pub fn new(proposer: Proposer, reader: Reader, hub: Arc<Hub>, headers: Headers, stopping: Stopping) -> Self {
         let (replica, contact) = (hub.replica.clone(), QuorumContact::new(reader.clone()));
         let withdrawals = Withdrawals::start(proposer.clone(), stopping.clone());
@@ -90,7 +90,8 @@ impl Member {
         }
     }
 
-    /// Runs a check of the local state. If it fails, catches up with the cluster and runs it again.
+    /// Runs a check of the local state. If the check fails, catches up with the cluster and runs
+    /// the check again.
     pub(crate) async fn confirm<T>(&self, check: impl Fn() -> Result<T, ServiceError>) -> Result<T, ServiceError> {
         if let Ok(passed) = check() {
             return Ok(passed);
@@ -121,8 +122,9 @@ impl Member {
 
 /// Checks a request against a feature level and all limits.
 ///
-/// Callers pass a level that this member has already applied. So a request that passes enters the
-/// log after the entry that raised the level, whichever member leads.
+/// `level` must be a level that this member has already applied. The entry that raised the level is
+/// then committed, so an accepted request always follows that entry in the log, whichever member
+/// leads.
 ///
 /// # Errors
 /// The refusal that applying the request would give.

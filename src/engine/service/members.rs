@@ -15,14 +15,15 @@ use crate::{
     service::{Freshness, Service},
 };
 
-/// How long a membership change is retried after failures that certainly had no effect. An election
-/// takes a second or two, and a new leader accepts no change until its first entry is committed.
+/// How long to keep retrying a membership change. Only attempts that certainly had no effect are
+/// retried. An election takes a second or two, and a new leader accepts no change until its first
+/// entry is committed.
 const ADMIN_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The pause between two attempts, unless the leader changes sooner.
 const ADMIN_PAUSE: Duration = Duration::from_millis(50);
 
-/// Proof that a caller may administer the cluster, from [`Members::right`].
+/// Proof that a caller may administer the cluster. [`Members::right`] returns it.
 pub struct AdminRight(Service);
 
 /// This member's view of the cluster's members. Clones share their state.
@@ -47,8 +48,8 @@ impl Members {
         self.node.leadership()
     }
 
-    /// Whether this member has no leader, and an election won't soon give it one. In that case,
-    /// refuse clients that would rather try another member than wait.
+    /// Whether this member has no leader, and an election won't soon give it one. If so, a protocol
+    /// should refuse those clients that would rather try another member than wait.
     pub fn is_leaderless(&self) -> bool {
         let seen = self.node.leadership();
         if seen.leader.is_some() {
@@ -78,7 +79,7 @@ impl Members {
     }
 
     /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of
-    /// members, so it asks the founding members.
+    /// members, so it asks the founding members in its settings instead.
     pub async fn statuses(&self) -> Vec<v1::MemberStatus> {
         let members = self.node.members();
         let mut statuses = self.ask_others(if members.is_empty() { self.node.founders() } else { members }).await;

@@ -23,7 +23,7 @@ fn physical(meminfo: &str) -> Option<u64> {
 /// Returns the smallest memory limit of the cgroups, v1 or v2, that contain this process.
 ///
 /// `groups` lists the process's cgroups, and `mounts` says where their files are mounted. In a
-/// container the two paths differ, because it mounts only part of the cgroup tree.
+/// container the two paths differ, because the container mounts only part of the cgroup tree.
 fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let group = |controller: &str| {
         groups.lines().find_map(|line| {
@@ -48,7 +48,8 @@ fn of_groups(groups: &str, mounts: &str, read: impl Fn(&Path) -> Option<String>)
         let below = Path::new(path).strip_prefix(root).unwrap_or(Path::new(""));
         let own: PathBuf = mounted.join(below);
         let levels = own.ancestors().take_while(|level| level.starts_with(mounted));
-        // "No limit" is `max` in cgroup v2, which doesn't parse, and a huge number in v1.
+        // Without a limit, cgroup v2 reports `max`, which fails to parse and is skipped. cgroup v1
+        // reports a huge number.
         let set = levels.flat_map(|level| files.iter().map(|file| level.join(file)).collect::<Vec<_>>());
         set.filter_map(|file| read(&file)?.trim().parse::<u64>().ok()).min()
     });

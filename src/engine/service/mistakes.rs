@@ -1,4 +1,5 @@
-//! Planted mistakes that need more than one line. Compiled only for the simulation.
+//! Planted mistakes (deliberate bugs that the simulation must find) whose code needs more than one
+//! line. Compiled only for the simulation.
 
 use ringfence_core::{Command, Request};
 
@@ -9,7 +10,8 @@ pub fn is_set(requests: &[Request]) -> bool {
     requests.iter().filter(|request| matches!(request.command, Command::Claim(_))).count() > 1
 }
 
-/// Proposes the last claim of a set in a log entry of its own.
+/// Planted mistake: splits a multi-claim request, and proposes its last claim in a separate log
+/// entry.
 pub async fn split(service: &Service, mut requests: Vec<Request>) -> Result<Replies, ServiceError> {
     let mut last = requests.split_off(requests.len() - 1);
     let replies = service.execute(&mut requests, Scope::All, &mut 0).await?;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How long the status lists a refused user.
+/// How long a user stays listed in the member's status after a quota has refused that user.
 const REPORTED_FOR: Duration = Duration::from_secs(60);
 /// When more users than this are tracked, the counters of idle users are dropped.
 const USERS_MAX: usize = 10_000;
@@ -41,13 +41,14 @@ pub struct Most {
 pub struct Bounds {
     most: Most,
     users: Arc<Mutex<BTreeMap<String, UserUsage>>>,
-    /// The counts of keys and bytes. `None` if neither has a quota.
+    /// The counts of keys and bytes. `None` if there is no quota on keys and none on bytes.
     usage: Option<Arc<Usage>>,
 }
 
 struct UserUsage {
-    /// The rate limiter's state. Each admitted request moves this time forward by one interval of
-    /// the allowed rate, and a request is refused if that would put it more than a second ahead.
+    /// The rate limiter's state. Each admitted request moves this time forward by
+    /// `1 / requests_per_second` seconds. A request is refused if it would move this time more than
+    /// a second into the future.
     busy_until: Instant,
     watches: u32,
     refused: Option<Refused>,
@@ -66,7 +67,7 @@ impl UserUsage {
     }
 }
 
-/// An open watch's share of its user's quota.
+/// A guard that counts one open watch against its user's quota.
 pub struct WatchPlace {
     quotas: Bounds,
     name: String,
@@ -79,17 +80,17 @@ impl Bounds {
         Self { most, usage, ..Self::default() }
     }
 
-    /// Starts counting keys and bytes, if those have a quota.
+    /// Starts counting keys and bytes, if there is a quota on either.
     pub(crate) fn follow(&self, member: &Member) {
         self.usage.iter().for_each(|usage| usage.follow(&member.replica, &member.stopping));
     }
 
-    /// Checks that an entry's writes stay within the caller's quotas of keys and bytes. Catches up
-    /// with the cluster before it refuses, since the caller may have deleted keys through another
-    /// member.
+    /// Checks that an entry's writes stay within the caller's quotas of keys and bytes. Before
+    /// refusing, catches up with the cluster and checks again, since the caller may have deleted
+    /// keys through another member.
     ///
     /// # Errors
-    /// [`ServiceError::Full`], or an error of that read.
+    /// [`ServiceError::Full`], or a read error from catching up.
     pub(crate) async fn allow(
         &self,
         member: &Member,
@@ -132,7 +133,8 @@ impl Bounds {
         Ok(Some(WatchPlace { quotas: self.clone(), name: principal.name().to_owned() }))
     }
 
-    /// Checks that an entry's writes stay within the caller's quotas, by the locally applied state.
+    /// Checks that an entry's writes stay within the caller's quotas, according to the locally
+    /// applied state.
     ///
     /// # Errors
     /// [`ServiceError::Full`].
@@ -150,8 +152,8 @@ impl Bounds {
         Err(ServiceError::Full { principal, limit, actual, what })
     }
 
-    /// Charges the caller's quota with `take`, which returns zero on success, or else the time to
-    /// wait before a retry.
+    /// Charges the caller's quota by calling `take`. `take` returns zero on success, or else the
+    /// time to wait before a retry.
     fn count(
         &self,
         principal: &Principal,
@@ -177,7 +179,7 @@ impl Bounds {
         Err(ServiceError::Bounded { principal: principal.name().to_owned(), limit, what, retry_after_ms })
     }
 
-    /// Lists the users that were refused recently, each with the quota that it hit.
+    /// Lists the users that were refused recently, each with the quota that the user exceeded.
     pub fn refused(&self) -> Vec<String> {
         let users = self.users.lock();
         let lately = users.iter().filter_map(|(name, user)| Some((name, user.refused?)));

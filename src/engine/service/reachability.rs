@@ -2,7 +2,7 @@
 //!
 //! Raft needs only the leader's connections to its followers, but followers open their own
 //! connections to forward writes and reads. If a firewall blocks that direction, raft sees no
-//! problem, but only the leader can serve clients.
+//! problem, yet the followers can't serve clients.
 
 use std::{sync::Arc, time::Duration};
 
@@ -45,9 +45,9 @@ impl Handover {
     }
 }
 
-/// Returns the voter with working two-way connections to the most members. It must reach more
-/// members than the leader, including a majority of the voters. Requiring strictly more prevents
-/// endless transfers.
+/// Returns the voter with working two-way connections to the most members. That voter must reach a
+/// majority of the voters, and more members than the current leader does. A tie isn't enough,
+/// because leadership would then move back and forth forever.
 fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
     let is_voter = |status: &&MemberStatus| status.member.as_ref().is_some_and(|member| member.voter);
     let working = || statuses.iter().filter(|status| status.reachable && status.waits_for.is_empty());
@@ -57,8 +57,8 @@ fn better_leader(leader: u64, statuses: &[MemberStatus]) -> Option<u64> {
         working().filter(is_linked).collect()
     };
     let own = working().find(|status| id_of(status) == leader)?;
-    // Ignore the leader's own `unreached` list, which may be outdated: all of these members have
-    // just answered its poll.
+    // Ignore the leader's own `unreached` list, which may be outdated: all the members counted here
+    // have just answered the leader's poll.
     let served_now = working().filter(|other| !other.unreached.contains(&id_of(own))).count();
     let voters = statuses.iter().filter(is_voter).count();
     let able = working().filter(is_voter).filter(|status| !status.disk_full && !status.disk_stalled);

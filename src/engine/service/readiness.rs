@@ -1,11 +1,11 @@
 //! Tracks whether this member is ready, which means that it can serve writes and linearizable
 //! reads.
 //!
-//! A ready member has a leader, free disk space, and every entry that was committed when it
-//! started. It asks the leader once for the commit index, since its own disk doesn't say what was
-//! committed while it was down. A rolling restart waits for readiness, so that a majority always
-//! has all entries. A member that lags later on stays ready: it still accepts writes, and its reads
-//! wait until they are fresh enough.
+//! A ready member has a leader, free disk space, and every entry that was committed before the
+//! member started. The member asks the leader once for the commit index, since its own disk doesn't
+//! say what was committed during its downtime. A rolling restart waits for readiness, so that a
+//! majority always has all entries. A member that lags later on stays ready: it still accepts
+//! writes, and its reads wait until they are fresh enough.
 
 use std::{
     sync::{
@@ -36,7 +36,7 @@ pub enum NotReady {
     /// has lost its disk or is quarantined.
     #[error("{0}")]
     Waits(String),
-    /// The member's state differs from the leader's. Holds the alarm's message.
+    /// The member's state differs from the leader's. The field is the alarm's message.
     #[error("{0}")]
     Differs(String),
     /// The member was removed from the cluster.
@@ -77,7 +77,7 @@ struct Inner {
 }
 
 impl Readiness {
-    /// Starts tracking a node that has just started, and asks the leader for its commit index
+    /// Starts tracking a node that has just started, and asks the leader for the commit index
     /// through `reader`.
     pub fn begin(node: Arc<dyn Membership>, replica: Arc<Replica>, reader: Reader, stopping: Stopping) -> Self {
         let inner = Inner {
@@ -101,8 +101,8 @@ impl Readiness {
         readiness
     }
 
-    /// Whether the member has applied all entries that were committed at its start. Once true, it
-    /// stays true.
+    /// Whether the member has applied all entries that were committed before it started. Once true,
+    /// the result stays true.
     pub fn is_caught_up(&self) -> bool {
         self.inner.caught_up.load(Ordering::Acquire)
     }
@@ -138,7 +138,7 @@ impl Readiness {
         Ok(())
     }
 
-    /// Waits until the member is ready, and returns the leadership. Cancel safe.
+    /// Waits until the member is ready, and returns who leads at that point. Cancel safe.
     pub async fn ready(&self) -> Leadership {
         self.until(|check| check.is_ok()).await;
         self.inner.node.leadership()

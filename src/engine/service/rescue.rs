@@ -5,16 +5,16 @@ use ringfence_proto::v1::MemberStatus;
 use crate::account::id_of;
 
 /// Returns advice if so many voters have lost their data that the others don't form a majority.
-/// Only a leader can readmit those voters, and none can be elected, so the cluster would wait
-/// forever.
+/// Only a leader can readmit the voters that lost their data, and no leader can be elected, so the
+/// cluster would wait forever.
 pub fn advice(statuses: &[MemberStatus]) -> Option<String> {
     let voters = statuses.iter().filter(|status| status.member.as_ref().is_some_and(|member| member.voter));
     let (lost, left): (Vec<_>, Vec<_>) = voters.partition(|status| !status.waits_for.is_empty());
     if left.len() > lost.len() || statuses.iter().any(|status| status.leader != 0) {
         return None;
     }
-    // Members also wait while a new cluster is being founded. Exclude that case: no member has an
-    // entry beyond the first then.
+    // Members also wait while a new cluster is being founded, which needs no rescue. In that case
+    // no member has more than the first entry, so `survivor` finds none.
     let survivor = left.iter().filter(|status| status.last_log_index > 0).max_by_key(|status| status.last_log_index)?;
     let (id, address) = (id_of(survivor), survivor.member.as_ref().map_or("", |member| &member.client_address));
     Some(format!(

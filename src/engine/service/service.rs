@@ -1,7 +1,7 @@
-//! The service as one caller sees it, and the order of the steps in a read.
+//! The service as one caller sees it, and the sequence of steps that each read goes through.
 //!
-//! Frequent calls return boxed futures, so that they are compiled with this crate and not with each
-//! protocol.
+//! Frequent calls return boxed futures, so that their code is compiled once in this crate, and not
+//! again in each protocol's crate.
 
 use std::{sync::Arc, time::Instant};
 
@@ -35,11 +35,11 @@ type Result<T> = std::result::Result<T, ServiceError>;
 pub enum Freshness {
     /// The answer includes every write that was acknowledged before the read began.
     Linearizable,
-    /// The answer comes from the locally applied state, once that has reached this revision.
+    /// The answer comes from the locally applied state, once that state has reached this revision.
     AtLeast(Revision),
 }
 
-/// This member's service for one caller, from [`Callers`]. Cheap to clone.
+/// This member's service for one caller. [`Callers`] creates it. Cheap to clone.
 #[derive(Clone)]
 pub struct Service {
     shared: Arc<Shared>,
@@ -57,8 +57,8 @@ struct Shared {
 impl Service {
     // Writes. Their steps are in `crate::write_path`.
 
-    /// Proposes a write, and waits for its reply. With an `id` it is applied once, however often
-    /// the client sends it.
+    /// Proposes a write, and waits for its reply. A write with an `id` is applied only once,
+    /// however often the client sends it.
     ///
     /// # Errors
     /// The state machine's refusal, or the reason why the write got no reply.
@@ -66,9 +66,9 @@ impl Service {
         self.write_once(write, id, None)
     }
 
-    /// Writes like [`Service::write`]. If the write has no `id`, it also marks `underway` as soon
-    /// as the write may be applied, so that the transport can keep the client from sending it
-    /// twice.
+    /// Writes like [`Service::write`]. If the write has no `id`, this method also sets the
+    /// `underway` flag as soon as the write might get applied. The transport uses that flag to keep
+    /// the client from sending the write twice.
     ///
     /// # Errors
     /// As [`Service::write`].
@@ -91,11 +91,12 @@ impl Service {
         self.submit(Command::OpenSession(OpenSession::new(id, ttl_ms, owner)).into(), underway).await.map(|_| id)
     }
 
-    /// Renews sessions. Returns the TTL of each in milliseconds, or `None` if it isn't alive.
+    /// Renews sessions. Returns each session's TTL in milliseconds, or `None` for a session that
+    /// isn't alive.
     ///
     /// # Errors
-    /// As [`Service::write`]. A session that is attached to a connection is refused. Otherwise
-    /// anyone who knows its id could keep its locks alive.
+    /// As [`Service::write`]. A session that is attached to a connection can't be renewed through
+    /// this call. Otherwise anyone who knows the session's id could keep its locks alive.
     pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
         match authorization::find_attached(self.member(), &ids) {
             Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
@@ -186,15 +187,15 @@ impl Service {
         })
     }
 
-    /// Counts the read, catches up, and authorizes it. Returns whether it should run on a blocking
-    /// thread.
+    /// Counts the read, catches up with the cluster, and checks the caller's permissions. Returns
+    /// whether the read should run on a blocking thread.
     async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
         self.fresh(freshness).await?;
         let is_long = query.is_long(&self.member().replica)?;
         self.allow(query).await.map(|()| is_long)
     }
 
-    /// Reads a session with its keys. The caller must be allowed to read all of them.
+    /// Reads a session with its keys. The caller must be allowed to read all of those keys.
     ///
     /// # Errors
     /// As [`Service::read`].
@@ -222,7 +223,7 @@ impl Service {
 
     // Watches. Protocols open them through `crate::streams`.
 
-    /// Begins a watch, which ends when the rules forbid it.
+    /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
         let (member, need) = (self.member(), Need::Read(filter.span.clone()));
         member.headers.taking_part().await?;
@@ -235,11 +236,13 @@ impl Service {
         }))
     }
 
-    /// Returns the changes of the newest compacted revision, so that a watch that lacks only that
-    /// revision can continue. Puts come first, without previous versions. A member knows the
-    /// deletions only if it had the revision when it was compacted.
+    /// Reconstructs the changes that were made at the newest compacted revision, so that a watch
+    /// that has missed only that revision can continue. Puts come first, without their keys'
+    /// previous versions. Deletions are included only if this member still had that revision when
+    /// the compaction was applied.
     ///
-    /// `None` if a later revision was compacted since, or the changes don't fit into one answer.
+    /// Returns `None` if a later revision has been compacted since, or the changes don't fit into
+    /// one answer.
     pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {
         let deletions = self.member().hub.deletions(compacted);
         let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
@@ -255,12 +258,13 @@ impl Service {
     /// Checks that the caller may administer the cluster.
     ///
     /// # Errors
-    /// [`ServiceError::Forbidden`], or an error of a read.
+    /// [`ServiceError::Forbidden`], or a read error.
     pub async fn administer(&self) -> Result<()> {
         self.allow(&Need::Admin).await
     }
 
-    /// Checks a permission. Catches up with the cluster before it refuses.
+    /// Checks that the caller has a permission. Before refusing, catches up with the cluster and
+    /// checks again.
     async fn allow(&self, request: &(dyn Guarded + Sync)) -> Result<()> {
         self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, request)).await)
     }
@@ -283,7 +287,7 @@ impl Service {
         attached.unwrap_or(self).clone()
     }
 
-    /// The same caller's service for a call in this trace.
+    /// Returns a service for the same caller, with this trace attached.
     #[must_use]
     pub fn in_trace(&self, trace: Trace) -> Self {
         self.for_principal(self.principal.clone().in_trace(Some(trace)))
@@ -309,7 +313,7 @@ impl Service {
         trace::request_span(header, arrived, self.audit().0.is_some())
     }
 
-    /// The header of an answer from this revision.
+    /// Returns the header for an answer that was read at this revision.
     pub fn header_at(&self, revision: Revision) -> Header {
         self.member().headers.at(revision)
     }
@@ -333,7 +337,7 @@ impl Service {
         Box::pin(async move { shared.member.leaving().await })
     }
 
-    /// Resolves when this member stops. For streams that can go on without a quorum.
+    /// Resolves when this member stops. Use it for streams that can continue without a quorum.
     pub fn stopping(&self) -> BoxFuture<'static, ()> {
         let stopping = self.member().stopping.clone();
         Box::pin(async move { stopping.wait().await })
@@ -363,7 +367,7 @@ impl Service {
 pub struct Callers(Service);
 
 impl Callers {
-    /// Builds the service from all its parts. Call it within the runtime.
+    /// Builds the service from all its parts. Must be called inside a tokio runtime.
     pub fn new(
         member: Member,
         quotas: Bounds,
@@ -386,13 +390,15 @@ impl Callers {
         &self.0
     }
 
-    /// The service for the caller with this token, or this name in a verified certificate.
+    /// Returns the service for a caller, identified by a token or by the name in a verified
+    /// certificate.
     #[cfg(not(madsim))]
     pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
         self.0.for_principal(self.0.identities().identify(token, certificate).in_trace(trace))
     }
 
-    /// Waits briefly until the audit trail is written. Later events are lost.
+    /// Closes the audit trail, and waits briefly until its queued events are written. Events that
+    /// are recorded afterwards are lost.
     pub async fn close(&self) {
         self.0.audit().close().await;
     }

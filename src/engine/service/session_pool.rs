@@ -1,7 +1,8 @@
-//! Gives request ids to the writes of protocols that have none, such as Redis'.
+//! Gives request ids to the writes from protocols that don't have request ids, such as Redis.
 //!
-//! The proposer resends a write with an id after a change of leader, and the state machine applies
-//! it only once. So when a leader dies, these clients see a pause instead of an unknown outcome.
+//! If a write has an id, the proposer resends it after a change of leader, and the state machine
+//! applies it only once. So when a leader dies, these protocols' clients see a pause instead of an
+//! unknown outcome.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,8 +14,8 @@ use crate::{errors::ServiceError, proposer::WriteError, reader::ReadError, servi
 
 /// The TTL of pooled sessions. They are never renewed, so they expire if their member dies.
 const SESSION_TTL_MS: u64 = 60_000;
-/// How long a session is reused. The TTL that is left after that is far longer than a write takes
-/// with all its retries.
+/// How long a session is reused. At the end of this time, the session's remaining TTL is still far
+/// longer than a write takes with all its retries.
 const SESSION_USED_FOR: Duration = Duration::from_secs(30);
 
 /// A pool of sessions for each user. A session has at most one write in flight.
@@ -40,8 +41,8 @@ impl SessionPool {
     /// As [`Service::write`].
     pub async fn write(&self, service: &Service, txn: &Txn) -> Result<TxnReply, ServiceError> {
         match self.write_numbered(service, txn).await {
-            // A full state can't store a session or its replies, but still accepts deletions. So
-            // try again without a request id.
+            // A full state has no room for a session or for stored replies, but this write may be a
+            // deletion, which a full state still accepts. So try again without a request id.
             Err(ServiceError::Write(WriteError::StateFull { .. })) => service.write(txn.clone(), None).await,
             reply => reply,
         }
@@ -56,7 +57,7 @@ impl SessionPool {
             };
             let reply = service.write(txn.clone(), Some(session.next)).await;
             // The pooled session is unusable if an operator has closed it, or if new access rules
-            // deny it to this user.
+            // no longer let this user use it.
             let is_lost = matches!(
                 reply,
                 Err(ServiceError::Refused(

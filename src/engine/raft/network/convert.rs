@@ -26,8 +26,8 @@ pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Opt
 /// Decodes an `AppendEntries` request.
 ///
 /// # Errors
-/// If the message is invalid, or the entries' indexes don't follow the previous entry's without a
-/// gap.
+/// If the message is invalid, or there is a gap in the indexes, between two entries or after
+/// `prev_log_id`.
 pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRequest<TypeConfig>, DecodeError> {
     let previous = message.previous.as_ref().map(log_id_from);
     let entries = message.records.into_iter().map(record_from).collect::<Result<Vec<LogEntry>, _>>()?;
@@ -243,7 +243,8 @@ fn ineligible_from(one: pb::Ineligible) -> Ineligible {
 /// Decodes the result of an admin request.
 ///
 /// # Errors
-/// The error in the message, or [`AdminError::Unknown`] if it has no known result.
+/// Returns the error that the message carries, or [`AdminError::Unknown`] if the message has no
+/// known result.
 pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, AdminError> {
     use pb::admin_response::Result as Message;
     if !message.cannot_lead.is_empty() {

@@ -1,13 +1,13 @@
 //! Detects a dead leader by its closed connection, without waiting for the election timeout.
 //!
 //! When the leader's replication stream breaks, this node probes the leader's peer port. If the
-//! port is closed, the process is gone. The voters then stand for election at once, staggered by id
-//! so that votes don't split.
+//! port is closed, the leader's process is gone. The voters then stand for election right away,
+//! staggered by id so that votes don't split.
 //!
-//! They start the election as if leadership had been transferred to them. Otherwise the election
-//! would have to wait for the voters' leader leases, which protect a live leader from members that
-//! can't hear it. This is safe because no read relies on those leases. A leader that was alive
-//! after all sees the newer term and steps down.
+//! A voter starts the election as if leadership had been transferred to it. An ordinary election
+//! would have to wait for the leader lease: the time after a leader's message during which a voter
+//! refuses to elect anyone else. Skipping the lease is safe because no read relies on it. If the
+//! leader was alive after all, it sees the newer term and steps down.
 
 use std::{
     sync::{
@@ -29,8 +29,8 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
-/// How long a voter waits for each voter that stands before it. An election on a fast network takes
-/// less.
+/// The delay between one voter's candidacy and the next voter's. An election on a fast network
+/// takes less time than this.
 const STAGGER: Duration = Duration::from_millis(50);
 
 /// The number of probes, and the pause between them. A dying process may close its connections a
@@ -63,7 +63,7 @@ impl DeadLeaderDetector {
         Self { raft, pool, node, eligibility, stopping, checking: Arc::default() }
     }
 
-    /// Reports that the replication stream from `leader` broke.
+    /// Tells the detector that the replication stream from `leader` broke.
     pub fn broke_off(&self, leader: u64) {
         if self.stopping.is_stopping() || self.checking.swap(true, Ordering::AcqRel) {
             return;
@@ -93,7 +93,7 @@ impl DeadLeaderDetector {
         }
         tracing::info!(leader, "the leader's port is closed; standing for election");
         let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, self.node, None);
-        // If this node can't stand now, the election timeout is the fallback.
+        // If this node can't stand for election now, the election timeout is the fallback.
         let _ = self.raft.handle_transfer_leader(request).await;
     }
 

@@ -1,17 +1,18 @@
-//! Keeps a follower from mixing its committed entries with another history.
+//! Keeps a follower from accepting entries that contradict its committed ones.
 //!
 //! A leader's log contradicts a follower's committed entries only after a disk was rolled back.
-//! openraft assumes that this can't happen: it would acknowledge entries without storing them, and
-//! could then elect the follower. So the follower refuses such entries. It still answers heartbeats
-//! and vote requests, until the [comparison](crate::comparison) decides which member has diverged.
+//! openraft assumes that this can't happen: the follower would acknowledge the leader's entries
+//! without storing them, and could later be elected without them. So the follower refuses such
+//! entries. It still answers heartbeats and vote requests, until the
+//! [comparison](crate::comparison) decides which member has diverged.
 
 use openraft::raft::AppendEntriesRequest;
 use tonic::Status;
 
 use crate::types::{LogId, TypeConfig};
 
-/// Checks a request against the follower's `committed` entry, and drops a commit index that
-/// contradicts it.
+/// Checks a request against the follower's `committed` entry. If the request's commit index
+/// contradicts that entry, removes the commit index from the request.
 ///
 /// # Errors
 /// If the request's entries contradict the committed ones.

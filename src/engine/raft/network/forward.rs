@@ -1,4 +1,5 @@
-//! The server's calls to another member: forwarded writes, read indexes, admin requests and status.
+//! Calls from this server to another member: forwarded writes, and requests for a read index, an
+//! admin operation or the member's status.
 
 use std::{future::Future, time::Duration};
 
@@ -142,7 +143,8 @@ impl Forwarder<'_> {
         self.within(client.exchange(request)).await
     }
 
-    /// Asks for the member's stage and the id of its current run. `None` if it doesn't answer.
+    /// Asks for the member's stage and its run id, which changes with every restart. Returns `None`
+    /// if the member doesn't answer.
     pub async fn stage_and_start(&self) -> Option<(Stage, u64)> {
         let answer = self.ask_status().await.ok()?;
         Some((Stage::of_message(&answer), answer.start))
@@ -152,12 +154,12 @@ impl Forwarder<'_> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client()?;
         let answer = self.within(ask!("forward", self.to, client.status(request))).await;
-        // A status request changes nothing, so an unknown outcome counts as unreachable.
+        // A status request changes nothing, so report an unknown outcome as "unreachable".
         answer.map_err(|error| ForwardError::Unreachable(error.reason()))
     }
 
-    /// Probes the address. If a server other than the intended member answers, returns the reason
-    /// for that conclusion.
+    /// Probes the address. If the server that answers isn't the intended member, returns a message
+    /// that says why not.
     pub async fn wrong_server(&self) -> Option<String> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client().ok()?;

@@ -1,8 +1,9 @@
 //! Tracks which leader this member hears from, and whether the member is cut off.
 //!
-//! Raft takes its leader from its vote, which it may have read from disk. So a member that starts
-//! alone, or whose leader died long ago, still names that leader. The rest of the server sees a
-//! leader only while its messages arrive. [`super::leader_watch`] keeps this record current.
+//! Raft reports the leader that is named in its stored vote. So a member that restarts alone, or
+//! whose leader died long ago, still reports that old leader. This module lets the rest of the
+//! server see a leader only while that leader's messages arrive. [`super::leader_watch`] keeps the
+//! record up to date.
 
 use std::{
     collections::BTreeMap,
@@ -18,9 +19,9 @@ use tokio::sync::Notify;
 pub enum Isolation {
     /// This member receives no messages from any leader.
     Unheard,
-    /// This leader's messages arrive, but calls to it fail.
+    /// Messages from the given leader arrive, but calls to that leader fail.
     Unreachable(u64),
-    /// This leader's messages arrive, but it has lost its majority.
+    /// Messages from the given leader arrive, but that leader has lost its majority.
     InMinorityWith(u64),
     /// The cluster has removed this member.
     Removed,
@@ -41,8 +42,8 @@ struct Inner {
 #[derive(Default)]
 struct State {
     last: Option<(u64, Instant)>,
-    /// When each recently heard leader last sent a message. There may be several, because a deposed
-    /// leader may still be sending.
+    /// When each recently heard leader last sent a message. There may be several such leaders,
+    /// because a deposed leader may still be sending.
     recent: BTreeMap<u64, Instant>,
     isolation: Option<Isolation>,
 }
@@ -71,7 +72,7 @@ impl LeaderContact {
         self.inner.state.lock().last.map(|(last, _)| last)
     }
 
-    /// Returns the leader that was heard last, and the time since.
+    /// Returns the leader that was heard last, and the time since its last message.
     pub fn silence(&self) -> Option<(u64, Duration)> {
         self.inner.state.lock().last.map(|(last, at)| (last, at.elapsed()))
     }
@@ -87,9 +88,9 @@ impl LeaderContact {
         self.inner.state.lock().recent.contains_key(&leader)
     }
 
-    /// Decides whether requests can go to `followed`, the leader according to raft. Returns that
-    /// leader if they can, or else the reason why this member is cut off. During an election it
-    /// returns neither.
+    /// Decides whether requests can go to `followed`, the leader according to raft. If so, returns
+    /// that leader. Otherwise returns the reason why this member is cut off, or two `None`s during
+    /// an election.
     pub fn usable(&self, followed: Option<u64>) -> (Option<u64>, Option<Isolation>) {
         let state = self.inner.state.lock();
         match (followed.filter(|leader| state.recent.contains_key(leader)), state.isolation) {
@@ -103,8 +104,8 @@ impl LeaderContact {
         }
     }
 
-    /// Forgets leaders that have been silent for `patience`. Returns the time until the next one
-    /// may expire.
+    /// Forgets leaders that have been silent for `patience`. Returns the time until the next leader
+    /// may have to be forgotten.
     pub fn expire(&self, patience: Duration) -> Duration {
         let mut state = self.inner.state.lock();
         let before = state.recent.len();
@@ -115,7 +116,8 @@ impl LeaderContact {
         state.recent.values().map(|at| patience.saturating_sub(at.elapsed())).min().unwrap_or(patience)
     }
 
-    /// Records why this member is cut off, or that it isn't. Returns whether that is a change.
+    /// Records why this member is cut off; `None` means that it isn't cut off. Returns whether the
+    /// value changed.
     pub fn isolate(&self, isolation: Option<Isolation>) -> bool {
         let is_change = std::mem::replace(&mut self.inner.state.lock().isolation, isolation) != isolation;
         if is_change {

@@ -1,18 +1,18 @@
 //! Distinguishes a member that is cut off from one that merely waits for an election.
 //!
-//! During an election, requests should wait: they succeed a moment later. On a member that is cut
-//! off they should fail at once, so that clients move before their leases end. A silent leader
-//! looks the same in both cases, so the member asks the other voters.
+//! During an election, requests should wait, because they will succeed shortly. On a member that is
+//! cut off, requests should fail at once, so that clients switch to another member before their
+//! leases expire. In both cases the member hears nothing from a leader, so it asks the other
+//! voters:
 //!
-//! | Their answers | The member is |
-//! |---|---|
-//! | A majority answers, and has no leader either | waiting for an election |
-//! | No majority answers, or one of them has a leader | cut off |
-//! | One that has a leader doesn't list this member | removed |
+//! - If a majority answers and no voter has a leader, an election is in progress.
+//! - If no majority answers, or a voter has a leader, this member is cut off.
+//! - If a voter has a leader and doesn't list this member, this member was removed.
 //!
-//! A member that hears its leader but can't call it is cut off too: it can forward nothing.
-//! So is the follower of a leader that has lost its majority, as two of five members can be.
-//! [`crate::quorum`] does the same job on a leader.
+//! A member also counts as cut off if it hears its leader but can't call it, because the member
+//! then can't forward requests. The same holds if its leader has lost the majority, for example
+//! when a partition separates the two from the other three of five members. On a leader,
+//! [`crate::quorum`] detects the loss of the majority.
 
 use std::{
     collections::BTreeSet,
@@ -39,12 +39,14 @@ const CHECK_EVERY: Duration = Duration::from_millis(125);
 /// lasts as long as the longest election timeout.
 const ROUND_MIN: Duration = Duration::from_millis(500);
 const ROUND_MAX: Duration = Duration::from_secs(1);
-/// The number of consecutive rounds that must find the member cut off. A single round may coincide
-/// with a pause of this process, or end just before the others notice the leader's silence.
+/// The number of consecutive rounds of status requests that must find this member cut off. One
+/// round isn't enough: this process may have been paused during it, or the other voters may not
+/// have noticed the leader's silence yet.
 const ROUNDS_CUT_OFF: u32 = 2;
 /// After this many election timeouts without a leader, requests stop waiting for one.
 const ELECTION_TIMEOUTS_MAX: u32 = 10;
-/// How long requests wait for a leader after a start, since members start one after another.
+/// How long requests wait for a leader after this member starts. The other members may start a
+/// little later.
 const START_GRACE: Duration = Duration::from_secs(5);
 
 /// Keeps a [`LeaderContact`] current.
@@ -61,7 +63,7 @@ pub struct LeaderWatch {
     pub silence: Duration,
 }
 
-/// The newest configuration that this member has.
+/// The newest membership configuration that this member knows.
 struct Configuration {
     own: u64,
     index: u64,
@@ -115,7 +117,8 @@ impl LeaderWatch {
         }
     }
 
-    /// Returns raft's leader if it is this member, or if its messages arrive.
+    /// Returns the leader that raft reports, if that leader is this member or its messages still
+    /// arrive.
     fn leader(&self) -> Option<u64> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -123,7 +126,7 @@ impl LeaderWatch {
         metrics.current_leader.filter(|leader| leads || self.heard.hears(*leader))
     }
 
-    /// Returns once calls to this leader work, or it isn't this member's leader any more.
+    /// Returns once calls to `leader` succeed, or this member no longer follows `leader`.
     async fn check_calls_to(&self, leader: u64) {
         let mut failures = 0;
         while self.peers.failed_last(leader) && leader != *self.raft.node_id() && self.leader() == Some(leader) {
@@ -139,7 +142,7 @@ impl LeaderWatch {
         }
     }
 
-    /// Returns once this leader has a majority, or it isn't this member's leader any more.
+    /// Returns once `leader` has a majority, or this member no longer follows `leader`.
     async fn check_majority_of(&self, leader: u64) {
         let Configuration { own, voters, .. } = self.configuration();
         if own == leader || has_majorities(&[own, leader].into(), &voters) {
@@ -165,7 +168,7 @@ impl LeaderWatch {
         }
     }
 
-    /// Asks the other voters in rounds, until this member has a leader.
+    /// Repeatedly asks the other voters for their status, until this member has a leader.
     async fn await_leader(&self, grace_until: Instant) {
         let round = self.silence.clamp(ROUND_MIN, ROUND_MAX);
         let (mut rounds_cut_off, mut election_began, mut is_removed) = (0, Instant::now(), false);
@@ -253,9 +256,9 @@ impl LeaderWatch {
 
 impl Configuration {
     fn classify(&self, answers: &[(u64, MemberStatus)]) -> Finding {
-        // Believe a voter that omits this member only if it has committed this member's
-        // configuration: a lagging voter may not know yet that this member was added. Older
-        // versions list no members at all.
+        // A voter that doesn't list this member may simply lag, and not know yet that this member
+        // was added. So believe the voter only if it has committed the configuration that this
+        // member has. Older versions list no members at all.
         let omits_this_member = |status: &MemberStatus| {
             status.leader != 0
                 && status.committed_index >= self.index

@@ -80,7 +80,7 @@ pub struct Serving {
 }
 
 impl Serving {
-    /// Waits briefly for serving to end after the stop signal.
+    /// After the stop signal, waits briefly for the server task to finish.
     pub async fn end(mut self) {
         if let Some(mut task) = self.task.take()
             && tokio::time::timeout(CLOSE_TIMEOUT, &mut task).await.is_err()
@@ -92,7 +92,7 @@ impl Serving {
 
 #[cfg(test)]
 impl Serving {
-    /// Closes the port at once. It is closed when this returns.
+    /// Closes the port at once. The port is closed by the time this returns.
     pub async fn cut(mut self) {
         if let Some(task) = self.task.take() {
             task.abort();

@@ -1,12 +1,16 @@
-//! The peer protocol (`ringfence.peer.v1`): frequent messages use links, and the rest use gRPC.
+//! The peer protocol (`ringfence.peer.v1`). Frequent messages use links, our own lightweight
+//! framing, and all others use gRPC.
 //!
-//! openraft reaches a member through [`client`]. [`append`] pipelines the log's stream, and
-//! [`commit_notice`] times the commit notices in it. [`forward`] sends the requests of the rest of
-//! the server. [`service`] answers all of them, once [`admission`] has checked the sender. [`pool`]
-//! holds the connections, [`retry_limiter`] paces connection attempts, [`trouble`] explains their
-//! failures, and [`listen`] opens the port. `link` implements links, our own lightweight framing.
-//! [`dead_leader`] detects a dead leader, and [`leader_contact`] records when a leader's message
-//! last arrived.
+//! - [`client`] sends openraft's messages to a member.
+//! - [`append`] pipelines the replication stream.
+//! - [`commit_notice`] decides when to tell a follower about a new commit index.
+//! - [`forward`] sends the requests that don't come from openraft.
+//! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
+//! - [`pool`] keeps the connections, and [`listen`] opens the port.
+//! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
+//! - `link` implements links.
+//! - [`dead_leader`] detects a dead leader.
+//! - [`leader_contact`] records when a leader's message last arrived.
 
 /// Calls a member. The simulation may drop, delay or duplicate the message.
 macro_rules! ask {
@@ -46,8 +50,8 @@ pub mod retry_limiter;
 pub mod service;
 pub mod trouble;
 
-/// Maximum size of a peer message, in bytes. The largest message is a batch of entries. It may
-/// exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, plus protobuf overhead. That
+/// Maximum size of a peer message, in bytes. The largest message is a batch of entries. The batch
+/// may exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, plus protobuf overhead. That
 /// entry is itself a batch of requests of up to 2.1 MiB each.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The size of a snapshot chunk. It is smaller in simulation, where snapshots are small.

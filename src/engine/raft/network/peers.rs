@@ -1,4 +1,5 @@
-//! Facts about other members that raft's configuration lacks: the founders, and reachability.
+//! Facts about other members that raft's configuration lacks: which members founded the cluster,
+//! and which are unreachable.
 
 use std::{
     collections::BTreeMap,
@@ -9,8 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_consensus::Member;
 
-/// A member counts as unreached once calls have failed for this long. A single call may fail just
-/// because its connection led to the member's previous process.
+/// A member counts as unreached once calls have failed for this long. One failure isn't enough: the
+/// member may have restarted, which breaks the old connection.
 const UNREACHED_AFTER: Duration = Duration::from_secs(1);
 
 /// The founders, and the members that don't answer. Clones share their state.
@@ -28,7 +29,8 @@ struct Inner {
 }
 
 impl Peers {
-    /// Stores the initial members from the settings. A member with an empty disk knows no others.
+    /// Stores the initial members from the settings. A member with an empty disk knows only these
+    /// members.
     pub fn set_founders(&self, founders: Vec<Member>) {
         let _ = self.inner.founders.set(founders);
     }

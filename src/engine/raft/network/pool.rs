@@ -22,7 +22,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The timeout for opening a TLS connection, which needs two more round trips and signatures.
 #[cfg(not(madsim))]
 const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for probing a port. A live machine refuses a closed port at once.
+/// The timeout for probing a port. It can be short, because a live machine refuses a connection to
+/// a closed port at once.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// The keepalive interval of a connection in use.
 #[cfg(not(madsim))]
@@ -46,7 +47,7 @@ pub enum Lane {
     Log,
     /// Carries snapshots.
     Bulk,
-    /// Forwarded requests and status calls.
+    /// Carries forwarded requests and status calls.
     Forward,
 }
 
@@ -97,17 +98,17 @@ impl Pool {
         Self { instance, ..self }
     }
 
-    /// Paces attempts to reach members.
+    /// Returns the rate limiter for attempts to reach members.
     pub fn limiter(&self) -> &RetryLimiter {
         &self.inner.limiter
     }
 
-    /// Decides when to log that a member is unreachable.
+    /// Returns the tracker that decides when to log that a member is unreachable.
     pub fn troubles(&self) -> &Troubles {
         &self.inner.troubles
     }
 
-    /// Names the sender and the receiver of a message.
+    /// Builds the header that names the sender and the receiver of a message.
     pub fn sender(&self, to: u64) -> Sender {
         Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true, instance: self.instance.get() }
     }

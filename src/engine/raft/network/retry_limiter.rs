@@ -1,9 +1,9 @@
 //! Limits the rate of attempts to contact an unreachable member.
 //!
-//! openraft backs off only before a request on an open stream. A stream to a closed port fails to
-//! open, and openraft retries at once. Heartbeats and read confirmations add more attempts. This
-//! limiter covers them all together: after a failure it allows one attempt per pause, from any
-//! caller. The first success lifts the limit.
+//! openraft backs off only between requests on an open stream. If the stream itself fails to open,
+//! because the member's port is closed, openraft retries at once. Heartbeats and read confirmations
+//! add more attempts. This limiter covers all of these attempts: after a failure, it allows only
+//! one attempt per pause, shared among all callers. The first success lifts the limit.
 //!
 //! Votes and leadership transfers bypass the limiter, because they are rare and urgent.
 
@@ -15,7 +15,7 @@ use std::{
 use parking_lot::Mutex;
 use tonic::{Code, Status};
 
-/// The rate limiter for attempts to reach members, which it identifies by address.
+/// The rate limiter for attempts to reach members. It identifies a member by its address.
 #[derive(Debug)]
 pub struct RetryLimiter {
     pause: Duration,
@@ -33,7 +33,8 @@ impl RetryLimiter {
     /// [`Self::reached`] or [`Self::failed`].
     ///
     /// # Errors
-    /// The time to wait. Another caller may be admitted first after that time.
+    /// Returns how long to wait before asking again. Even then, another caller may be admitted
+    /// first.
     pub fn enter(&self, address: &str, now: Instant) -> Result<(), Duration> {
         let mut closed = self.closed.lock();
         let Some(until) = closed.get_mut(address) else { return Ok(()) };
@@ -51,8 +52,9 @@ impl RetryLimiter {
         self.closed.lock().remove(address);
     }
 
-    /// Records a failed attempt. Only failed or broken connections count: a slow member costs no
-    /// new connections, and must keep getting heartbeats at the usual rate.
+    /// Records a failed attempt. Only a failed or broken connection starts a pause. A timeout
+    /// doesn't: calls to a slow member open no new connections, and that member must keep getting
+    /// heartbeats at the usual rate.
     pub fn failed(&self, address: &str, status: &Status, now: Instant) {
         if matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Internal | Code::Cancelled) {
             self.closed.lock().insert(address.to_owned(), now + self.pause);

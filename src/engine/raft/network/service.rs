@@ -37,13 +37,15 @@ pub struct PeerService {
     pub admission: Admission,
     /// Answers questions about the state's hash.
     pub comparison: Comparison,
-    /// This member's participation. Until it takes part, it refuses all Raft messages.
+    /// Tracks whether this member takes part in Raft. Until it does, the service refuses all Raft
+    /// messages.
     pub participation: Participation,
     /// This member's Raft instance.
     pub raft: Raft,
     /// Stores received snapshots.
     pub snapshots: Snapshots,
-    /// While the disk is full, the member refuses requests that need space.
+    /// Tracks the free disk space. While the disk is full, the member refuses requests that need
+    /// space.
     pub free_space: FreeSpace,
     /// Whether this member may be elected.
     pub eligibility: Eligibility,
@@ -75,13 +77,17 @@ impl PeerService {
         self.raft.append_entries(request).await.map_err(unavailable)
     }
 
-    /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. A heartbeat
-    /// checks for that entry, and marks it as committed.
+    /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. To find
+    /// out, this function first gives raft a heartbeat that names that entry. If the log has the
+    /// entry, the heartbeat also marks it as committed.
     ///
-    /// openraft 0.10.0-alpha.37 would treat a log that extends beyond the snapshot as ending with
-    /// it, and apply nothing until another entry arrives. Appends that arrive after the heartbeat
-    /// do no harm. They also mark the entry as committed, since the leader knew that before it
-    /// wrote the snapshot, and openraft then ignores the snapshot.
+    /// This works around a bug in openraft 0.10.0-alpha.37: if the log extends beyond the snapshot,
+    /// openraft treats the log as ending at the snapshot, and applies nothing until another entry
+    /// arrives.
+    ///
+    /// Appends that arrive between the heartbeat and the installation do no harm. The leader had
+    /// committed the entry before it wrote the snapshot, so its appends also mark the entry as
+    /// committed, and openraft then ignores the snapshot.
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let last = snapshot.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
@@ -91,8 +97,8 @@ impl PeerService {
         Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
     }
 
-    /// Answers the leader's replication stream, over any transport. Answers end with the first
-    /// error.
+    /// Answers the leader's replication stream, over any transport. The stream of answers ends
+    /// after the first error.
     pub fn answers_to(
         &self,
         messages: impl Stream<Item = Result<pb::AppendRequest, Status>> + Send + 'static,
@@ -262,8 +268,8 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
         self.check(request.into_inner().sender.as_ref())?;
-        // Refuse while stopping. If this member answered, the leader could hand it leadership,
-        // which it wouldn't take.
+        // Refuse while stopping. If this member answered, the leader could choose it as successor,
+        // and the leadership transfer would fail.
         if self.stopping.is_stopping() {
             return Err(Status::unavailable("this member is stopping"));
         }
@@ -286,7 +292,7 @@ impl pb::peer_server::Peer for PeerService {
     }
 }
 
-/// A guard that reports the end of the leader's stream.
+/// A guard that tells the dead leader detector when the leader's replication stream ends.
 struct StreamEndGuard {
     leader: Option<u64>,
     dead_leader: DeadLeaderDetector,
@@ -351,8 +357,8 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
     ringfence_replica::blocking(work).await?
 }
 
-/// Fails unless the disk has space. The status code differs from a broken connection's, so the
-/// caller retries at its usual pace.
+/// Fails unless the disk has space. The status code isn't one that a broken connection causes, so
+/// the caller's retry limiter doesn't slow its retries.
 fn expect_space(has_space: bool) -> Result<(), Status> {
     if has_space { Ok(()) } else { Err(Status::resource_exhausted("the member's disk is full")) }
 }

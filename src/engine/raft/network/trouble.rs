@@ -27,7 +27,8 @@ pub fn reason(status: &Status) -> String {
     }
     let cause = sources(status).last().map(ToString::to_string).unwrap_or_default();
     match (status.code(), status.message()) {
-        // This is how HTTP/2 reports a response in an older protocol.
+        // The HTTP/2 client gives this error when the server responds in an older protocol, such as
+        // HTTP/1.
         _ if cause.contains("frame with invalid size") => {
             "the server at that address speaks no gRPC, so it is no member's peer port".to_owned()
         }
@@ -126,7 +127,7 @@ impl Troubles {
         Some(why)
     }
 
-    /// Records a successful call. Returns true if it ends a failure that was logged.
+    /// Records a successful call. Returns true if the member's earlier failures were logged.
     pub fn over(&self, address: &str) -> bool {
         self.open.lock().remove(address).is_some_and(|trouble| trouble.logged.is_some())
     }

@@ -38,7 +38,8 @@ impl Consensus for Node {
         if !leadership.is_me {
             return Err(ProposeError::NotLeader { leader: leadership.leader });
         }
-        // This fails only if the codec can't decode its own output. Nothing is in the log yet.
+        // This fails only if the codec can't decode its own output. The entry isn't in the log yet,
+        // so the failure changes nothing.
         let proposal = Proposal::new(&entry).map_err(|error| {
             tracing::error!(%error, "an entry can't be read back");
             ProposeError::Stopped
@@ -114,8 +115,8 @@ impl Consensus for Node {
     async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
         let mut metrics = self.inner.raft.server_metrics();
         loop {
-            // Mark the metrics as seen before comparing them, so that a change in between ends the
-            // wait.
+            // Mark the metrics as seen before comparing the leadership with `seen`. A change right
+            // after the comparison then still ends the wait.
             drop(metrics.borrow_and_update());
             let another = || Some(self.leadership()).filter(|now| now != seen);
             tokio::select! {

@@ -1,4 +1,5 @@
-//! Starts and stops a member of the cluster. Its interface to the service is in `consensus`.
+//! Starts and stops a member of the cluster. The `consensus` submodule implements the interface
+//! that the service uses.
 
 mod consensus;
 
@@ -48,8 +49,8 @@ use super::{
     upkeep::{self, Retention},
 };
 
-/// The longest pause between attempts to reach a member, which bounds how late its return is
-/// noticed. The heartbeat interval applies instead if it is shorter.
+/// The longest pause between attempts to reach a member. It bounds the delay in noticing that the
+/// member is back. If the heartbeat interval is shorter, that interval is used instead.
 const TRY_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// A running member. Clones refer to the same member.
@@ -78,7 +79,7 @@ struct Inner {
     stopping: Stopping,
     serving: Mutex<Option<Serving>>,
     lock: Mutex<Option<File>>,
-    /// Whether the node has stopped. The task that stops it holds the lock meanwhile.
+    /// Whether the node has stopped. The task that stops the node holds this lock until it is done.
     stopped: tokio::sync::Mutex<bool>,
 }
 
@@ -241,11 +242,11 @@ impl Node {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Bootstraps a new cluster with these voters. Every initial member calls it with the same list
-    /// when it starts. It does nothing if the disk already belongs to a cluster.
+    /// Bootstraps a new cluster with these voters. At startup, every initial member calls this
+    /// method with the same list. The call does nothing if the disk already belongs to a cluster.
     ///
-    /// It returns at once. The cluster is founded when all initial members run. A member that has
-    /// lost its disk waits for the leader instead.
+    /// The call returns at once, and the cluster is founded later, when all initial members are
+    /// running. A member that has lost its disk waits for the leader instead.
     ///
     /// # Errors
     /// See [`BootstrapError`].
@@ -281,7 +282,8 @@ impl Node {
     }
 
     fn alarms(&self) -> Vec<Alarm> {
-        // Update the alarm first, so that a membership change shows in the very next status.
+        // Update the founding check's alarm first, so that the very next status reflects a
+        // membership change.
         self.inner.founding_check.review();
         self.inner.founding_check.alarms.list()
     }
@@ -293,9 +295,9 @@ impl Node {
         let _ = self.inner.raft.trigger().snapshot().await;
     }
 
-    /// Stops gracefully: hands leadership over if this node leads (bounded by
-    /// [`NodeSettings::handover_timeout`]), stops raft, syncs, closes the disk and the peer port. A
-    /// second call waits for the first.
+    /// Stops gracefully: a leader first hands over leadership, for at most
+    /// [`NodeSettings::handover_timeout`]. The node then stops raft, syncs and closes the disk, and
+    /// closes the peer port. A second call waits for the first to finish.
     pub async fn stop(&self) {
         let mut stopped = self.inner.stopped.lock().await;
         if *stopped {
@@ -342,7 +344,7 @@ impl Node {
         *self.inner.stopped.lock().await = true;
     }
 
-    /// Makes the member take part, as if a leader had readmitted it.
+    /// Makes the member take part in Raft, as if a leader had readmitted it.
     #[cfg(test)]
     pub(super) async fn take_part(&self) {
         self.inner.participation.take_part().await.expect("the disk works");
@@ -358,7 +360,7 @@ impl Node {
     }
 
     /// Resolves with a message when the node fails, for example after a failed sync or on damaged
-    /// data. The node has then stopped taking part, and the process must exit. Cancel safe.
+    /// data. The node has then stopped taking part in Raft, and the process must exit. Cancel safe.
     pub fn failed(&self) -> impl Future<Output = Ending> + Send + 'static {
         let failure = self.inner.failure.clone();
         async move { failure.wait().await }
@@ -367,7 +369,8 @@ impl Node {
 
 async fn open_disk(settings: NodeSettings, failure: Arc<Failure>) -> Result<Disk, StartError> {
     let opened = blocking(move || disk::open(&settings, failure)).await;
-    // Give the memory back to the operating system that the database used to read whole segments.
+    // The database allocated memory to read whole segments. Return that memory to the operating
+    // system.
     #[cfg(not(madsim))]
     ringfence_allocator::give_back();
     opened.map_err(raft_error)?
@@ -377,8 +380,8 @@ fn raft_error(error: impl ToString) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-/// Fails the node when openraft fails: storage errors arrive through openraft as well as through
-/// the log.
+/// Marks the node as failed when openraft stops with an error. Storage errors can surface in
+/// openraft as well as in the log store.
 fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: FreeSpace) {
     // Wait on `server_metrics`, which changes only with the membership or the leader; `metrics`
     // changes with every entry. Both channels close when openraft stops.

@@ -38,7 +38,7 @@ pub enum RestoreError {
     Unfit {
         /// The backup.
         file: PathBuf,
-        /// The error that describes those data.
+        /// The error that describes the unsupported data.
         error: io::Error,
     },
     /// The directory to restore from can't be read.

@@ -2,26 +2,26 @@
 //! member.
 //!
 //! The result looks as if that member had founded a cluster alone, and then purged its log up to a
-//! snapshot. So the member needs no special code to start. The directory holds:
+//! snapshot. So the member needs no special code to start. The directory contains:
 //!
 //! - a snapshot of the restored state at the first index, with this member as the only voter,
 //! - an empty log that follows the snapshot, and
-//! - the vote with which the member would have led.
+//! - a vote for this member, as if it had been elected leader.
 //!
-//! The other listed members are learners in that snapshot. They start empty and find that the
-//! cluster exists. The leader then readmits and promotes them.
+//! The new cluster's other members are learners in that snapshot. They start with empty disks, and
+//! the leader readmits and promotes them.
 //!
-//! Only one member is restored, and the others get the state from it. Restoring each member
-//! separately would need the same file, revision jump and member list everywhere, and one mistake
-//! would give them different states. The price is that the cluster depends on one disk for a while,
-//! during which the backup still exists.
+//! Restoring each member separately would need the same file, revision jump and member list
+//! everywhere, and one mistake would give the members different states. The drawback of restoring
+//! only one member is that the cluster depends on one disk for a while. If that disk fails, the
+//! operator still has the backup.
 //!
-//! The new cluster must have a different name than the backup's, because the cluster id derives
-//! from the name. The new members then refuse any old members that still run. Clients remember the
-//! first id that they see, so they don't confuse the two clusters either.
+//! The new cluster's name must differ from the old cluster's, because the cluster id derives from
+//! the name. With a different id, the new members refuse any old members that still run. Clients
+//! remember the first cluster id that they see, so they don't confuse the two clusters either.
 //!
-//! The restore first writes a marker file that keeps servers from starting, and removes it last. So
-//! after a power cut at any point, no server mistakes the directory for a new member's.
+//! The restore first writes a marker file that keeps servers from starting, and removes the marker
+//! last. So after a power cut, no server mistakes a half-restored directory for a usable one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,8 +61,8 @@ mod survivor;
 pub use error::RestoreError;
 use error::unreadable;
 
-/// The minimum jump beyond the backup's revision, unless the operator chooses one. It covers 14
-/// hours at 20 000 changes a second.
+/// The minimum jump beyond the backup's revision, unless the operator chooses a jump. A cluster
+/// that makes 20 000 changes a second needs 14 hours to use this many revisions.
 const REVISION_JUMP: u64 = 1_000_000_000;
 /// The term and the index of the new cluster's snapshot. They equal those of the first entry after
 /// a normal founding.
@@ -101,9 +101,9 @@ pub struct Restored {
 
 /// Creates the first member's data directory from `file`. This call blocks.
 ///
-/// `file` is a Ringfence backup, or a snapshot that etcd's tools saved from Ringfence or from etcd.
-/// It may be a pipe, and `-` means standard input. It may also be a stopped member's data
-/// directory, or one of its snapshot files.
+/// `file` is a Ringfence backup, or a snapshot that etcd's tools saved from a Ringfence or etcd
+/// cluster. `file` may be a pipe, and `-` means standard input. It may also be a stopped member's
+/// data directory, or a snapshot file from that directory.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -153,18 +153,21 @@ fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Resu
     let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
     let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
     let mut state = found.state.restored_from_backup(jump)?;
-    // Raise the feature level now. A backup has the oldest level that can hold its data, and the
-    // leader would raise that, and generate the instance id, only once all members have answered.
+    // Raise the feature level now. A backup is written at the oldest level that can represent its
+    // data. The leader would raise the level and generate the instance id too, but only after all
+    // members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
     Ok(Found { state, ..found })
 }
 
 /// Returns a jump that raises the revision to at least the current time in microseconds since 1970.
-/// No cluster makes a million changes a second, so a later restore begins above all tokens of an
-/// earlier one. Such revisions stay below 2^53, and so exact in JavaScript, until the year 2255.
+/// No cluster makes a million changes a second, so a later restore begins above all tokens that an
+/// earlier restored cluster has issued. Until the year 2255, such revisions stay below 2^53, so
+/// JavaScript represents them exactly.
 ///
-/// The backup of a newly restored cluster is less than [`REVISION_JUMP`] behind the clock. Its age
-/// is added, so that the result still grows with the clock.
+/// If the backup comes from a recently restored cluster, its revision is less than
+/// [`REVISION_JUMP`] behind the clock, so the minimum jump applies. The backup's age is added to
+/// that minimum, so that a later restore of the same backup still begins higher.
 fn jump_by_clock(backup: &BackupHeader, now_us: u64) -> u64 {
     // A snapshot from etcd doesn't say when it was taken, so assume that it is new.
     let taken_us = if backup.taken_wall_ms == 0 { now_us } else { backup.taken_wall_ms.saturating_mul(1000) };
@@ -186,8 +189,8 @@ fn find(input: File, directory: &Path) -> io::Result<Found> {
     }
     let mut database = match is_file {
         true => input.into_inner(),
-        // etcd's database needs random access, so copy a pipe into a temporary file. The file has
-        // no name, and disappears with this process.
+        // etcd's database needs random access, so copy piped input into a temporary file. The file
+        // has no name, and disappears with this process.
         false => {
             let mut copy = tempfile::tempfile_in(directory)?;
             io::copy(&mut input, &mut copy)?;
@@ -203,7 +206,7 @@ struct Begun<'a> {
     directory: &'a Path,
     /// The directories that this restore created, innermost first.
     made: Vec<PathBuf>,
-    /// This restore created the marker; it wasn't left by an earlier restore.
+    /// True if this restore created the marker, and false if an earlier restore left it behind.
     marked: bool,
     _lock: File,
 }
@@ -217,7 +220,8 @@ impl<'a> Begun<'a> {
         if marked {
             refuse_contents(directory, marked)?;
         }
-        // Sync the marker before the parent directories, or the directory could survive without it.
+        // Sync the marker before the parent directories, or a power cut could leave the data
+        // directory without the marker.
         let synced = File::create(&marker)
             .and_then(|marker| marker.sync_all())
             .and_then(|()| sync(directory))
@@ -235,7 +239,7 @@ impl<'a> Begun<'a> {
         }
     }
 
-    /// Undoes the preparation, if no data were written yet.
+    /// Undoes the preparation. Call this only before any data has been written.
     fn take_back(self) {
         if !self.made.is_empty() {
             let _ = fs::remove_file(self.directory.join(directory::LOCK));
@@ -251,8 +255,8 @@ impl<'a> Begun<'a> {
     }
 }
 
-/// Undoes the preparation. A marker that can't be removed keeps a server from starting, and the
-/// server says so.
+/// Undoes the preparation. Errors are ignored: if the marker can't be removed, a server refuses to
+/// start and names the reason.
 fn take_back(directory: &Path, made: &[PathBuf], marked: bool) {
     if marked {
         let _ = fs::remove_file(directory.join(directory::RESTORING)).and_then(|()| sync(directory));
@@ -289,7 +293,7 @@ fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()>
         Ok(Snapshots::open(Arc::new(files), *cluster)?.0)
     };
     open()?.write(&meta, state)?;
-    // Reopen the snapshots as a start would, to verify them.
+    // Verify the snapshot by reopening it, as a starting server would.
     let found = open()?.current().map(|(found, _)| found);
     if found.as_ref() != Some(&meta) {
         return Err(io::Error::other("the snapshot that was written can't be read back"));
@@ -322,8 +326,8 @@ mod tests {
     #[test]
     fn a_later_restore_of_any_backup_begins_higher() {
         const NOW_US: u64 = 1_800_000_000_000_000;
-        // The backups come from a normally founded cluster, from etcd, and from a cluster that was
-        // restored a second earlier.
+        // The three backups come from a normally founded cluster, from etcd, and from a cluster
+        // that was restored one second before its backup was taken.
         for (revision, taken_us) in [(7, NOW_US - 5_000_000), (7, 0), (NOW_US - 6_000_000, NOW_US - 5_000_000)] {
             let backup = BackupHeader { revision, taken_wall_ms: taken_us / 1000, ..BackupHeader::default() };
             let first = |now_us| revision + jump_by_clock(&backup, now_us);

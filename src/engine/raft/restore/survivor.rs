@@ -1,7 +1,8 @@
 //! Reads the state of a stopped member, for a restore when a majority of disks is gone.
 //!
-//! The whole log is applied, committed or not: the member can't know which of its last entries were
-//! acknowledged, and a client must expect that an unanswered write took effect.
+//! The whole log is applied, committed or not, because the member can't know which of its last
+//! entries were acknowledged to clients. Applying an unacknowledged entry is harmless: a client
+//! must expect that an unanswered write may have taken effect.
 
 use std::{
     fs::{self, File, Metadata},
@@ -23,7 +24,8 @@ use crate::{
     types::{LogId, Payload},
 };
 
-/// Reads the data directory `source` without changing it. Its log is copied into `scratch`.
+/// Reads the data directory `source` without changing it. The directory's log is copied into
+/// `scratch`.
 pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
     let copies = tempfile::tempdir_in(scratch).map_err(|error| RestoreError::Io { path: scratch.to_owned(), error })?;
     let Examined { report, log, lock: _lock } = check::examine(source, copies.path())?;
@@ -51,7 +53,7 @@ pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
     found(cluster, 0, &input.get_ref().metadata()?, state)
 }
 
-/// Applies the entries that follow the snapshot's last one, `covered`.
+/// Applies the entries after `covered`, which is the last entry in the snapshot.
 fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
     // A crash during the installation of a leader's snapshot may leave old entries that the
     // snapshot supersedes. Those must not be applied.

@@ -37,8 +37,8 @@ pub trait Files: Send + Sync + 'static {
     /// If the directory can't be written.
     fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
 
-    /// Opens a file for reading, and returns its length too. It can be read to its end even if it
-    /// is removed meanwhile.
+    /// Opens a file for reading, and returns its length too. The reader keeps working even if the
+    /// file is removed meanwhile.
     ///
     /// # Errors
     /// If it isn't there or can't be read.
@@ -68,7 +68,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// A directory of the operating system.
+/// A directory in the real file system.
 #[derive(Debug)]
 pub struct RealFiles {
     directory: PathBuf,
@@ -86,8 +86,8 @@ impl RealFiles {
     }
 }
 
-/// Syncs a file in pieces while it is written. The log's syncs wait for all pending disk writes, so
-/// syncing a whole snapshot at once would block them until it is done.
+/// Syncs a file in pieces while it is written. A sync of the log waits for all pending disk writes,
+/// so syncing a whole snapshot at once would block the log for that whole time.
 struct IncrementalSync {
     file: File,
     unsynced: usize,
@@ -120,7 +120,7 @@ impl Files for RealFiles {
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.directory)? {
-            // Snapshot names are UTF-8, so skip all others.
+            // Snapshot names are UTF-8, so skip all other names.
             names.extend(entry?.file_name().into_string().ok());
         }
         Ok(names)

@@ -75,7 +75,7 @@ pub fn expect_cluster(found: u64, cluster: u64) -> io::Result<()> {
     if found == cluster { Ok(()) } else { Err(damaged(&format!("it is of another cluster, {found:016x}"))) }
 }
 
-/// Reads a snapshot of any cluster, and returns that cluster's id first.
+/// Reads a snapshot of any cluster, and also returns that cluster's id.
 ///
 /// # Errors
 /// As [`read`].

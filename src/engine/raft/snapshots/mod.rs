@@ -1,12 +1,13 @@
-//! Writes, verifies and prunes snapshot files while the state keeps running.
+//! Writes, verifies and prunes snapshot files while the state machine keeps running.
 //!
-//! A file is written under a temporary name, synced, renamed, and the directory synced; only then
-//! does it count as a snapshot. The newest two are kept. If the newest turns out to be damaged, the
-//! older one and the log after it still give the same state, because the log is never purged beyond
-//! the older one ([`super::log_store::LogStore::keep_above`]).
+//! A file counts as a snapshot only after four steps: write it under a temporary name, sync it,
+//! rename it, and sync the directory. The newest two snapshots are kept. If the newer one turns out
+//! to be damaged, the older one plus the log still give the same state, because the log is never
+//! purged beyond the older snapshot ([`super::log_store::LogStore::keep_above`]).
 //!
-//! A file is verified at a start and before it is sent. A damaged one is never used or deleted: the
-//! next snapshot renames it, as evidence of a failing disk.
+//! A file is verified at startup and before it is sent. A damaged file is never used or deleted.
+//! When the next snapshot is written, the damaged file is renamed and kept as evidence of a failing
+//! disk.
 
 use std::{
     io::{self, Read},
@@ -43,7 +44,7 @@ const DAMAGED: &str = ".damaged";
 pub const SUFFIX: &str = ".snapshot";
 
 /// A complete snapshot file. It is passed in a box, because openraft preallocates thousands of
-/// commands that can each hold one.
+/// commands, and each would otherwise reserve space for this whole struct.
 pub struct SnapshotFile {
     /// The file's directory.
     home: Snapshots,
@@ -51,7 +52,7 @@ pub struct SnapshotFile {
     name: String,
     /// The decoded state, if the file was just read.
     state: Option<State>,
-    /// Set if the file was received but isn't installed yet. Dropping it then removes the file.
+    /// Set if the file was received but isn't installed yet. Dropping this guard removes the file.
     received: Option<Unfinished>,
 }
 
@@ -61,8 +62,8 @@ pub struct Snapshots {
     inner: Arc<Inner>,
 }
 
-/// The newest snapshot file. Unlike a `SnapshotFile`, it doesn't refer to its directory, which
-/// would be a reference cycle.
+/// The newest snapshot file. Unlike a `SnapshotFile`, it has no handle to its directory, because
+/// such a handle would form a reference cycle.
 struct Current {
     meta: SnapshotMeta,
     name: String,
@@ -81,17 +82,17 @@ struct Inner {
     cluster: u64,
     /// The newest snapshot.
     current: Mutex<Option<Current>>,
-    /// The names of damaged files, which the next snapshot renames.
+    /// The names of damaged files. They are renamed when the next snapshot is written.
     refused: Mutex<Vec<String>>,
-    /// Requests the snapshot that replaces a damaged one.
+    /// The log's growth counter, through which a replacement for a damaged snapshot is requested.
     growth: OnceLock<Arc<Growth>>,
     /// The counter for temporary file names.
     unfinished: AtomicU64,
 }
 
 impl Snapshots {
-    /// Opens the directory and reads the newest whole snapshot, and caches its decoded state. Also
-    /// returns a flaw for each newer file that is damaged. Changes nothing.
+    /// Opens the directory, reads the newest intact snapshot, and caches its decoded state. Also
+    /// returns a `Flaw` for each newer file that is damaged. Changes nothing on disk.
     ///
     /// # Errors
     /// If the directory can't be read.
@@ -149,8 +150,8 @@ impl Snapshots {
         Some((current.meta.clone(), Box::new(SnapshotFile { home: self.clone(), name, state, received: None })))
     }
 
-    /// Records a file as the newest. If it already is, drops its cached state to free the memory,
-    /// and returns false.
+    /// Records a file as the newest. If the file is already the newest, drops its cached state to
+    /// free the memory, and returns false.
     fn set_current(&self, meta: &SnapshotMeta, name: &str) -> io::Result<bool> {
         let mut current = self.inner.current.lock();
         if let Some(current) = current.as_mut().filter(|current| current.name == name) {
@@ -228,7 +229,8 @@ impl Snapshots {
     /// Verifies a file and opens it for sending. Returns a reader and the file's length.
     ///
     /// # Errors
-    /// If it is gone or damaged. If it is the newest, a replacement is then requested.
+    /// If the file is missing or damaged. If that file is the newest snapshot, a replacement is
+    /// requested too.
     pub fn bytes(&self, file: &SnapshotFile) -> io::Result<(Box<dyn Read + Send>, u64)> {
         let name = &file.name;
         if self.inner.refused.lock().contains(name) {
@@ -244,7 +246,8 @@ impl Snapshots {
         self.inner.files.open(name)
     }
 
-    /// Returns the error for a file that can't be sent. Requests a replacement if it is the newest.
+    /// Returns the error for a file that can't be sent. Requests a replacement if that file is the
+    /// newest snapshot.
     fn refuse(&self, name: &str, why: &dyn std::fmt::Display) -> io::Error {
         if self.inner.current.lock().as_ref().is_some_and(|current| current.name == name) {
             let mut refused = self.inner.refused.lock();
@@ -262,7 +265,8 @@ impl Snapshots {
         io::Error::new(io::ErrorKind::InvalidData, format!("snapshot file {name}: {why}"))
     }
 
-    /// Renames damaged files, so that a new snapshot neither overwrites nor removes them.
+    /// Renames damaged files, so that they aren't overwritten or pruned when a new snapshot is
+    /// written.
     fn set_damaged_aside(&self) -> io::Result<()> {
         let refused = std::mem::take(&mut *self.inner.refused.lock());
         if refused.is_empty() {
@@ -322,8 +326,8 @@ impl Unfinished {
         self.out.bytes
     }
 
-    /// Syncs, reads and verifies a received file. It has no final name yet: [`Snapshots::install`]
-    /// gives it one.
+    /// Syncs, reads and verifies a received file. The file keeps its temporary name until
+    /// [`Snapshots::install`] renames it.
     ///
     /// # Errors
     /// See [`format::read`].

@@ -18,7 +18,8 @@ const MEANWHILE: Duration = Duration::from_millis(50);
 
 impl StateMachine {
     /// Runs before a snapshot is installed. Records a coverage mark, and returns whether this is a
-    /// restart. The planted bug publishes the index and revision some time before the state.
+    /// restart. If the planted bug is on, publishes the index and revision some time before the
+    /// state.
     pub(super) async fn install_by_mistake(&self, meta: &SnapshotMeta, state: &State) -> bool {
         let restarted = self.last_applied.is_none();
         hit(if restarted { marks::STARTED_WITH_SNAPSHOT } else { marks::SNAPSHOT_INSTALLED });

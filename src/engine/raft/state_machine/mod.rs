@@ -68,8 +68,8 @@ impl StateMachine {
         self.checkpoints.clone()
     }
 
-    /// Stores the state's instance id on disk, so that this member also refuses other instances
-    /// right after a restart.
+    /// Stores the state's instance id on disk, so that after a restart this member can refuse other
+    /// instances of the cluster even before it has loaded its state.
     async fn store_instance(&self, instance: u64) -> io::Result<()> {
         match self.identity.instance().get() {
             stored if stored == instance || instance == 0 => Ok(()),
@@ -81,9 +81,9 @@ impl StateMachine {
         }
     }
 
-    /// Checks that this node supports the cluster's feature level, because otherwise its state
-    /// would diverge. Then raises the data directory's format, so that older versions refuse it as
-    /// too new rather than report damage.
+    /// Checks that this node supports the cluster's feature level, because otherwise the node's
+    /// state would diverge. Then raises the data directory's format number, so that older versions
+    /// report the directory as too new instead of as damaged.
     async fn enter_level(&self, level: u32) -> io::Result<()> {
         let (own, format) = (self.level, file_format(level));
         if level > own {

@@ -279,7 +279,7 @@ async fn leadership_is_watched_and_handed_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     let mut plan = Plan::new(3, Disks::memory(3));
-    // This timeout is far longer than the test waits, so only the closed connection can cause an
+    // The test gives up long before this timeout, so only the closed connection can cause an
     // election.
     plan.election_timeout_ms = 10 * PATIENCE.as_millis() as u64;
     let mut nodes = plan.start_cluster().await;

@@ -41,8 +41,8 @@ impl Port {
         Self { address, taken }
     }
 
-    /// Returns the number of connections so far. It first opens one more connection, which isn't
-    /// counted, to be sure that all earlier ones were accepted.
+    /// Returns the number of connections so far. To be sure that all of them have been accepted,
+    /// this method first opens one extra connection, which isn't counted.
     async fn connections(&self) -> usize {
         let before = self.taken.load(Ordering::SeqCst);
         let mut last = TcpStream::connect(self.address).unwrap();
@@ -75,7 +75,7 @@ async fn an_unreachable_member_is_not_contacted_during_the_pause() {
     for _ in 0..100 {
         assert!(beats.append_entries(heartbeat(), option()).await.is_err());
     }
-    // The pause covers all links to the member: the replication stream waits too.
+    // The pause covers all connections to the member: the replication stream waits too.
     let mut log = network.new_client(2, &member).await;
     let requests = futures::stream::pending::<AppendEntriesRequest<TypeConfig>>();
     let opening = log.stream_append(requests, option());

@@ -1,6 +1,6 @@
-//! Tests data directories that lost some of their files. Each must be refused, count as empty, or
-//! still hold everything that its member acknowledged. The server and `check` must reach the same
-//! verdict.
+//! Tests data directories that lost some of their files. Each such directory must either be
+//! refused, be treated as empty, or still contain everything that its member acknowledged. The
+//! server and `check` must reach the same verdict.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +21,7 @@ use crate::{
     types::{LogId, Vote},
 };
 
-/// The parts of a data directory that hold data. A name stands for all files that begin with it.
+/// The path prefixes of the files in a data directory that hold data.
 const PARTS: [&str; 5] = ["log/db", "log/conf", "log/snap.", "log.synced", "snapshots/"];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,7 +33,7 @@ enum Harm {
     Replace,
 }
 
-/// A directory's files by relative path: their length, and their bytes without trailing zeros.
+/// Maps each file's relative path to its length and its contents, without trailing zeros.
 #[derive(Clone, PartialEq)]
 struct Image(BTreeMap<String, (u64, Arc<[u8]>)>);
 
@@ -219,7 +219,7 @@ async fn a_simulated_disk_gets_the_same_verdict() {
 }
 
 /// Without the stored commit index, a restarted member wouldn't know that the last write was
-/// committed, and a rolled-back majority could replace it without an alarm.
+/// committed, and a rolled-back majority could replace that write without raising an alarm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_idle_member_stores_that_its_last_entry_is_committed() {
     let plan = Plan::new(3, Disks::memory(3));
@@ -249,7 +249,8 @@ fn snapshot_files(plan: &Plan, id: u64, suffix: &str) -> Vec<PathBuf> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_replaces_a_damaged_snapshot_that_a_follower_needs() {
-    // Only this test asks for snapshots, so none is under way when it damages them.
+    // Snapshots are built only when this test requests one, so no build is in progress while the
+    // test damages the files.
     let plan = Plan { keep_entries: 0, ..Plan::new(3, Disks::sled()) };
     let mut nodes = plan.start_cluster().await;
     let behind = propose(&nodes, vec![put("k", "old")]).await;

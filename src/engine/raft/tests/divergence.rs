@@ -1,4 +1,4 @@
-//! Members whose states differ, after a bug or a rolled-back disk.
+//! Tests members whose states differ, after a bug or a rolled-back disk.
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -24,7 +24,7 @@ async fn quarantined(running: &Running) {
     until("the quarantine", || alarms(running).contains(&AlarmKind::Quarantined) && running.node.is_apart()).await;
 }
 
-/// Stops a follower, copies its directory, and starts it again. Returns its id.
+/// Stops a follower, copies its directory, and restarts the follower. Returns the follower's id.
 async fn copy_a_follower(plan: &Plan, nodes: &mut Vec<Running>, to: &Path) -> u64 {
     let follower = nodes.remove((leader(nodes).await + 1) % nodes.len());
     let id = follower.node.status().id;
@@ -53,8 +53,8 @@ async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
     let index = propose(&nodes, vec![put("without it", "1")]).await;
     assert!(odd.node.read_index().await.is_err());
 
-    // The restart rebuilds a correct state, so the member stays quarantined only because that was
-    // stored on disk.
+    // The restart rebuilds a correct state, so the member stays quarantined only because the
+    // quarantine was stored on disk.
     odd.stop().await;
     let odd = plan.start(id).await;
     assert_eq!((alarms(&odd), odd.node.is_apart()), (vec![AlarmKind::Quarantined], true));

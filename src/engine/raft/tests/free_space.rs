@@ -1,5 +1,5 @@
-//! Full disks: a member without free space takes no entries and doesn't lead, and recovers by
-//! itself.
+//! Tests full disks: a member without free space accepts no entries and doesn't lead. It recovers
+//! by itself once there is space.
 
 use bytes::Bytes;
 use ringfence_consensus::{Consensus as _, Membership as _};

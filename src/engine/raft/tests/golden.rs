@@ -1,7 +1,7 @@
-//! Checks that every later version reads the disk formats and peer messages of the first. The files
-//! in `tests/data/golden` hold both, as the first version wrote them. A test run with
-//! `RINGFENCE_GOLDEN=write` creates missing files. Never change an existing file: the versions that
-//! wrote it are in use.
+//! Checks that this version can read the disk formats and peer messages of the first version. The
+//! files in `tests/data/golden` contain samples that the first version wrote. Running the tests
+//! with `RINGFENCE_GOLDEN=write` creates missing files. Never change an existing file: the versions
+//! that wrote it are still in use.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -74,7 +74,7 @@ fn entries() -> Vec<LogEntry> {
 }
 
 /// Builds a state with every kind of content: sessions, keys with history, numbered requests, and
-/// owners and waiters in each mode.
+/// lock owners and waiters in each lock mode.
 fn state() -> State {
     let session = SessionId(5);
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, format!("owner {id}")));

@@ -1,5 +1,6 @@
-//! Golden-file tests for what each feature level added to stored files and peer messages. The first
-//! version with that level wrote the files; see [`super::golden`].
+//! Golden-file tests for what each feature level added to stored files and peer messages. Each
+//! level's golden files were written by the first version that had the level; see
+//! [`super::golden`].
 
 use bytes::Bytes;
 use prost::Message;

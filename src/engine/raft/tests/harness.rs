@@ -127,12 +127,12 @@ impl Disks {
     }
 }
 
-/// The nodes' ports. They lie below the ephemeral range, and don't overlap with those of test
-/// clusters of real processes.
+/// The nodes' ports. They lie below the ephemeral range, and don't overlap with the ports that
+/// multi-process test clusters use.
 const PORTS: Numbers<u16> = 10_000..20_000;
 
-/// Returns an address that is unique in this process. An ephemeral port could be reassigned while
-/// its node is down.
+/// Returns an address that is unique in this process. It avoids ephemeral ports, because the OS
+/// could reassign one while its node is down.
 fn address() -> SocketAddr {
     static TAKEN: AtomicU16 = AtomicU16::new(0);
     // Each process starts at a different port, so that collisions are rare.
@@ -156,7 +156,8 @@ pub struct Plan {
 impl Plan {
     pub fn new(nodes: usize, disks: Disks) -> Self {
         let addresses = (0..nodes).map(|_| address()).collect();
-        // The test machine may be busy, and needless elections would only slow the tests down.
+        // Use a long timeout: the test machine may be busy, and needless elections would only slow
+        // the tests down.
         let election_timeout_ms = 1000;
         let (snapshot_entries, keep_entries, snapshot_bytes) = (100_000, 10_000, 64 << 20);
         Self { disks, addresses, snapshot_entries, keep_entries, snapshot_bytes, election_timeout_ms }
@@ -170,7 +171,7 @@ impl Plan {
         settings.snapshot_bytes = self.snapshot_bytes;
         settings.election_timeout_ms_min = self.election_timeout_ms;
         settings.election_timeout_ms_max = 2 * self.election_timeout_ms;
-        // Use a long timeout, so that it can't cause an unknown outcome in a test.
+        // Use a long timeout, so that no write in a test times out with an unknown outcome.
         settings.quorum_timeout = PATIENCE;
         settings
     }
@@ -248,7 +249,8 @@ pub fn put(key: &str, value: impl Into<Bytes>) -> Request {
     Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() }).into()
 }
 
-/// Proposes on the current leader, and retries until it succeeds. A put may be applied twice.
+/// Proposes the requests on the current leader, and retries until that succeeds. A retry may apply
+/// a put twice.
 pub async fn propose(nodes: &[Running], requests: Vec<Request>) -> u64 {
     let done = async {
         loop {
@@ -291,8 +293,8 @@ pub async fn until(what: &str, mut so: impl FnMut() -> bool) {
     assert!(tokio::time::timeout(PATIENCE, wait).await.is_ok(), "never: {what}");
 }
 
-/// Retries an admin request until the leader accepts it, which it does only after its first entry
-/// is committed.
+/// Retries an admin request until the leader accepts it. A new leader refuses such requests until
+/// it has committed its first entry.
 pub async fn once_ready<F: Future<Output = Result<AdminDone, AdminError>>>(
     ask: impl Fn() -> F,
 ) -> Result<AdminDone, AdminError> {
@@ -325,7 +327,7 @@ pub async fn network(pause: Duration) -> Network {
     }
 }
 
-/// The kinds of a node's alarms, each once.
+/// Returns the kinds of a node's alarms, without duplicates.
 pub fn alarms(running: &Running) -> Vec<AlarmKind> {
     let mut kinds: Vec<AlarmKind> = running.node.status().alarms.iter().map(|alarm| alarm.kind).collect();
     kinds.dedup();

@@ -19,7 +19,7 @@ async fn lone_founder(plan: &Plan, instance: u64) -> Vec<Running> {
     nodes
 }
 
-/// Grows a cluster from member 1, which lists only itself.
+/// Grows a cluster from member 1, which is configured as the only founder.
 async fn grown(plan: &Plan) -> Vec<Running> {
     let mut nodes = lone_founder(plan, 7).await;
     assert_eq!(alarms(&nodes[0]), []);

@@ -36,7 +36,7 @@ impl Leader {
         Self { network, member, log }
     }
 
-    /// Sends entries of this term, from after `previous` up to `last`.
+    /// Sends the entries that follow `previous`, up to index `last`, all with this term.
     async fn append(&mut self, term: u64, previous: Option<LogId>, last: u64, committed: u64) {
         let first = previous.map_or(0, |previous| previous.index + 1);
         let entries = (first..=last).map(|index| LogEntry { log_id: at(term, index), payload: Payload::Blank });

@@ -1,4 +1,5 @@
-//! Tests that leadership goes only to voters that can lead, and stays put if there is none.
+//! Tests that leadership goes only to voters that can lead, and that the leader keeps leading if
+//! there is no such voter.
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Ineligibility, Ineligible, Membership as _};
 
@@ -41,7 +42,7 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
     // Leadership goes to the only living follower.
     assert_eq!(transfer(&leads, 0).await, Ok(AdminDone { leader: Some(lives.node.status().id) }));
     until("it leads", || lives.node.leadership().is_me).await;
-    // The new leader's only live successor is the old leader.
+    // The old leader is now the only live member that can take over.
     assert_eq!(transfer(&lives, 0).await, Ok(AdminDone { leader: Some(id) }));
     until("it leads again", || leads.node.leadership().is_me).await;
     lives.node.die().await;
@@ -61,8 +62,8 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
     until("it is full", || others[0].node.status().disk_full).await;
     assert_eq!(reasons(transfer(&leads, full).await), [(full, Ineligibility::DiskFull)]);
     plan.disks.disk(stalls).hold_syncs(true);
-    // Write something, because a disk stalls only on a write. With the other disk full, it can't
-    // commit yet.
+    // Write something, because a disk stalls only on a write. The write can't commit yet, because
+    // the other follower's disk is full.
     let leading = leads.node.clone();
     let proposing = tokio::spawn(async move {
         let entry = ringfence_core::Entry { requests: vec![put("b", "2")], ..ringfence_core::Entry::default() };

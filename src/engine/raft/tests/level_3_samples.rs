@@ -34,8 +34,8 @@ fn ends() -> Command {
     Command::Txn(Txn { compare: compare.to_vec(), then, otherwise: Vec::new() })
 }
 
-/// Returns the sample requests, the first of which raises the level. All have request numbers, so
-/// that the state keeps their hashes.
+/// Returns the sample requests, the first of which raises the level. Every request has a request
+/// number, which makes the state store the request's hash.
 pub fn requests() -> Vec<Request> {
     let acl = Acl::from(ids().into_iter().map(|identity| AclEntry { permissions: 1, identity }).collect::<Vec<_>>());
     let create = |lifetime, sequential| Action::Create { data: None, acl: Acl::default(), lifetime, sequential };

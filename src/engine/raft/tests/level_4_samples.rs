@@ -15,8 +15,8 @@ pub fn requests() -> Vec<Request> {
     let commands = [
         Command::SetInstance { instance: 0x0102_0304_0506_0708 },
         tree(Vec::new(), create("/container".to_owned(), Lifetime::ContainerMs(16))),
-        // Use two additions of level 4: the superuser, who alone may create below `/p`, and a path
-        // that is too long for level 3.
+        // Use two features that level 4 added: the superuser, which is the only identity that may
+        // create nodes below `/p`, and a path that is too long for level 3.
         tree(vec![Identity::Superuser], create(format!("/p/{}", "long".repeat(1100)), Lifetime::Persistent)),
     ];
     commands.map(Request::from).into()

@@ -1,4 +1,5 @@
-//! Tests how much of the log is kept before a snapshot, for members that lag a little.
+//! Tests how many entries stay in the log although a snapshot covers them. Slightly lagging members
+//! need those entries.
 
 use ringfence_consensus::Membership as _;
 
@@ -54,7 +55,7 @@ async fn kept_entries_are_also_limited_by_bytes() {
     for n in 0..100 {
         propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
     }
-    // The entry limit of 10 000 alone would keep them all.
+    // The entry limit of 10 000 alone would keep all entries.
     until("the log is purged", || nodes[0].node.status().purged > 50).await;
     stop_all(nodes).await;
     // The byte limit also works after a restart.

@@ -39,7 +39,8 @@ async fn a_removal_that_leaves_no_live_majority_is_refused() {
     assert_eq!(members(&leads.node), before);
     assert!(leads.node.leadership().is_me, "it stays leader when its removal is refused");
 
-    // The dead member can be removed, and then either of the two live ones.
+    // The dead member can be removed, and after that one of the two live members can be removed
+    // too.
     remove(&leads.node, dead).await.unwrap();
     remove(&leads.node, living).await.unwrap();
     assert_eq!(members(&leads.node), [(id, true)]);

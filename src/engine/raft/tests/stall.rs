@@ -1,5 +1,5 @@
-//! Stalled disks: a leader whose syncs hang gives up leadership if the other disks work, and
-//! recovers by itself.
+//! Tests stalled disks: a leader whose syncs hang gives up leadership if the other members' disks
+//! work. It recovers by itself when its disk resumes.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let status = node.status();
     assert!(status.disk_stalled && status.leader != Some(stalled), "{status:?}");
 
-    // The stalled node points to the new leader, although its raft still waits to save its vote.
+    // The stalled node redirects callers to the new leader, although raft on that node is still
+    // waiting to save a vote.
     tokio::time::timeout(PATIENCE, node.held_up()).await.expect("raft doesn't wait for the disk");
     until("it hears who leads", || node.leadership().leader == Some(successor_id)).await;
     let refused = node.propose(ringfence_core::Entry::default()).await;

@@ -1,4 +1,4 @@
-//! Tests the disks that a node must refuse, and its error messages.
+//! Tests that a node refuses to start on an unsuitable disk, and checks the error messages.
 
 use ringfence_consensus::Membership as _;
 

@@ -1,9 +1,10 @@
-//! Audit events for locks and elections, from the applied log.
+//! Derives audit events for locks and elections from the applied log.
 //!
-//! Every member applies every entry, but only the leader that appended an entry records its events.
-//! The log names that leader permanently, so a leader change neither duplicates nor loses events. A
-//! member that was down records its remaining events when it applies them, perhaps after its next
-//! start. It stores the last recorded index beside its data.
+//! Every member applies every entry, but an entry's events are recorded only by the member that
+//! appended it as leader. The log names that member permanently, so a leader change neither
+//! duplicates nor loses events. If the member stops before it has applied the entry, it records the
+//! events after its next start. To know where to resume, each member stores the index of its last
+//! recorded entry beside its data.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,13 +28,14 @@ const PAGE: usize = 1000;
 pub struct Claims {
     trail: Trail,
     member: u64,
-    /// The index of the last entry that was recorded before this process started.
+    /// The index of the last entry whose events were recorded before this process started.
     recorded: u64,
     replica: Weak<Replica>,
     tracker: Mutex<Tracker>,
 }
 
-/// Facts that audit events need and an entry's `Outcome` lacks, carried over from earlier entries.
+/// Facts remembered from earlier entries. Audit events need them, and the current entry's `Outcome`
+/// lacks them.
 #[derive(Default)]
 struct Tracker {
     revision: Revision,
@@ -133,7 +135,8 @@ impl Tracker {
             self.principals.remove(session);
         }
         self.revision = outcome.revision;
-        // Sort by token, so that a claim's end is recorded before a later claim's grant.
+        // Sort by token, so that the release of a claim is recorded before the grant to the next
+        // claim.
         events.sort_by_key(|event| event.token);
         events
     }
@@ -148,8 +151,8 @@ impl Tracker {
                 (Command::CloseSession { id }, Ok(Reply::SessionClosed { .. })) => {
                     causes.closed.insert(*id);
                 }
-                // Check the token: the reply to a retry holds the earlier claim, which must not be
-                // recorded again.
+                // A retry is answered with the claim from its first attempt, which must not be
+                // recorded again. Only a new claim has a token above the previous revision.
                 (_, Ok(Reply::Claimed(claim))) if !claim.owner && claim.token > self.revision => {
                     causes.waits.push(grant(&claim.name, &claim.key, claim.session, claim.token));
                 }
@@ -184,7 +187,7 @@ impl Tracker {
     }
 }
 
-/// The reasons why an entry's claims were made or ended.
+/// The reasons why an entry created or removed claims.
 #[derive(Default)]
 struct Causes {
     waits: Vec<Grant>,

@@ -13,7 +13,8 @@ pub struct Event {
     pub wall_ms: u64,
     /// The event's name, as listed in `docs/security.md`.
     pub event: &'static str,
-    /// The user that caused it; empty for an anonymous caller, `None` without a caller.
+    /// The user that caused the event. Empty for an anonymous caller, and `None` if no caller
+    /// caused the event.
     pub principal: Option<String>,
     /// The caller used the machine token.
     pub machine: bool,

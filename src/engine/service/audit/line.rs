@@ -10,7 +10,8 @@ use serde::Serialize;
 
 use super::Event;
 
-/// The JSON fields, in output order. Operators' tools parse them, so never rename one.
+/// The JSON fields, in output order. Never rename a field, because operators' tools parse these
+/// lines.
 #[derive(Default, Serialize)]
 struct Line<'a> {
     time: String,
@@ -76,8 +77,8 @@ pub(super) fn add(lines: &mut String, member: u64, event: &Event) {
     lines.push('\n');
 }
 
-/// Whether a character that JSON leaves unescaped controls a terminal or changes the text
-/// direction.
+/// Whether the character can control a terminal or change the text direction. Covers only
+/// characters that JSON leaves unescaped.
 fn steers_terminals(letter: char) -> bool {
     matches!(letter, '\u{7f}'..='\u{9f}' | '\u{200e}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

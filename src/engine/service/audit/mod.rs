@@ -1,11 +1,12 @@
 //! The audit trail: one line for each action that an operator may have to trace later.
 //!
 //! Events have two sources. [`claims`] follows the applied log, and records what happened to locks.
-//! [`requests`] records what callers asked of this member, with their names and traces: changes of
-//! members, users, roles and settings, and refusals.
+//! [`requests`] records two kinds of requests to this member: those that change members, users,
+//! roles or settings, and those that are refused. Each such event names the caller and the trace.
 //!
-//! Both put an [`Event`] into a bounded queue, and one thread writes the lines. So no request waits
-//! for the disk. If the queue is full, events are dropped, and the trail says how many.
+//! Both sources put an [`Event`] into a bounded queue, and one thread writes the lines. So no
+//! request waits for the disk. If the queue is full, events are dropped, and the trail says how
+//! many.
 
 mod claims;
 mod event;
@@ -28,7 +29,7 @@ pub use self::{claims::Claims, event::Event, queue::Trail};
 /// Where the trail is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuditLog {
-    /// Standard error, among the logs.
+    /// Standard error, mixed with the server's log messages.
     Stderr,
     /// A file to append to. Log rotation may move it away at any time.
     File(PathBuf),

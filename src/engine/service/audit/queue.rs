@@ -6,10 +6,11 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Event;
 
-/// Maximum size of the queue. It holds some ten thousand lines, enough for a slow disk to catch up.
+/// Maximum size of the queue. That is room for over ten thousand lines, enough to ride out a slow
+/// disk.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 
-/// Accepts audit events. Clones share one trail, which ends when the last clone is dropped.
+/// Accepts audit events. Clones share one trail, which closes when the last clone is dropped.
 #[derive(Clone, Default)]
 pub struct Trail(Arc<Sender>);
 
@@ -39,7 +40,7 @@ struct Waiting {
     ended: bool,
 }
 
-/// The events that the writer takes at once.
+/// The events that the writer takes from the queue in one go.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     /// The events, in order.
@@ -51,10 +52,10 @@ pub struct Batch {
 }
 
 impl Trail {
-    /// Records an event of a request.
+    /// Records an event that a request caused.
     pub(super) fn record(&self, event: Event) {
-        // Refusals may fill only half of the queue, so that a flood of them can't push out other
-        // events.
+        // Refusals may fill only half of the queue, so that a flood of refusals can't push out
+        // other events.
         let capacity = if event.event == "refused" { WAITING_BYTES_MAX / 2 } else { WAITING_BYTES_MAX };
         self.push([event], capacity, None);
     }
@@ -86,7 +87,8 @@ impl Trail {
         self.0.0.clone()
     }
 
-    /// Waits up to `patience` until all events are written. Later events are lost.
+    /// Closes the trail, and waits up to `patience` until all queued events are written. Events
+    /// that are recorded afterwards are lost.
     pub fn end(&self, patience: Duration) {
         let queue = &self.0.0;
         let mut waiting = queue.waiting.lock();
@@ -97,7 +99,7 @@ impl Trail {
 }
 
 impl Queue {
-    /// Blocks until there is a batch to write. Returns `None` once the trail has ended.
+    /// Blocks until there is a batch to write. Returns `None` once the trail is closed.
     pub fn next(&self) -> Option<Batch> {
         let mut waiting = self.waiting.lock();
         self.changed.wait_while(&mut waiting, |waiting| waiting.batch == Batch::default() && !waiting.ending);

@@ -1,7 +1,7 @@
 //! Audit events for the requests that this member serves, with their caller and trace.
 //!
-//! [`super::claims`] records what happens to locks. Log entries carry no trace ids, so a traced
-//! request about a lock also gets a line here.
+//! [`super::claims`] records what happens to locks. But it reads log entries, which carry no trace
+//! ids. So for a lock request that has a trace id, this module records an additional line.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::{
 const REFUSED_BYTES_MAX: usize = 1000;
 /// How long a stopping server waits for the remaining audit lines to be written.
 const END_PATIENCE: Duration = Duration::from_millis(500);
-/// The event name for a request about a lock. Only traced requests are recorded.
+/// The event name for a request about a lock. Such a request is recorded only if it has a trace id.
 const LOCK_REQUESTED: &str = "lock.asked";
 
-/// Records requests in the audit trail. Does nothing on a member without one.
+/// Records requests in the audit trail. Does nothing if this member has no audit trail.
 pub(crate) struct Audit(pub Option<Trail>);
 
 impl Audit {
@@ -50,14 +50,16 @@ impl Audit {
         trail.record(by(principal, Event { event: "refused", what: Some(what), why, ..Event::default() }));
     }
 
-    /// Prepares the event of a command for [`Self::record_write`]. Most commands have none.
+    /// Builds a command's audit event, to be passed to [`Self::record_write`] later. Returns `None`
+    /// for most commands, which aren't audited.
     pub fn prepare(&self, principal: &Principal, command: &Command) -> Option<Event> {
         self.0.as_ref()?;
         let event = of_command(command).filter(|event| event.event != LOCK_REQUESTED || principal.trace().is_some());
         event.map(|event| by(principal, event))
     }
 
-    /// Records a write that was or may have been applied, or its refusal.
+    /// Records a write if it was, or may have been, applied. If the write was refused, records the
+    /// refusal.
     pub fn record_write(&self, principal: &Principal, event: Option<Event>, reply: &Result<Reply, ServiceError>) {
         let Some(trail) = &self.0 else { return };
         match (reply, event) {
@@ -71,14 +73,15 @@ impl Audit {
         }
     }
 
-    /// Prepares the events of an entry's requests for [`Self::record_writes`], each with its
-    /// request's position.
+    /// Builds the audit events for an entry's requests, to be passed to [`Self::record_writes`]
+    /// later. Each event comes with the position of its request in the entry.
     pub fn prepare_all(&self, principal: &Principal, requests: &[Request]) -> Vec<(usize, Event)> {
         let prepare = |(place, request): (usize, &Request)| Some((place, self.prepare(principal, &request.command)?));
         requests.iter().enumerate().filter_map(prepare).collect()
     }
 
-    /// Records each of an entry's writes that was or may have been applied, and its first refusal.
+    /// Records each write in an entry that was, or may have been, applied. Of the refused writes,
+    /// records only the first.
     pub fn record_writes(
         &self,
         principal: &Principal,

@@ -11,7 +11,8 @@ use std::{
 use super::{AuditLog, Event, Trail, line, queue::Batch};
 use crate::proposer::wall_ms;
 
-/// The file beside a member's data that holds the index of the last recorded log entry.
+/// The name of the file that stores the index of the last log entry whose events were recorded. The
+/// file is kept beside the member's data.
 const PROGRESS_FILE: &str = ".audit-told";
 
 /// The reason why the audit trail can't be started.
@@ -23,8 +24,8 @@ pub struct AuditError {
 }
 
 impl Trail {
-    /// Starts this member's trail. Also returns the index of the last log entry that was recorded
-    /// before.
+    /// Starts this member's trail. Also returns the index of the last log entry whose events an
+    /// earlier process recorded.
     ///
     /// # Errors
     /// [`AuditError`], if the file can't be opened.
@@ -60,7 +61,7 @@ struct Writer {
     member: u64,
     place: Place,
     progress: Option<PathBuf>,
-    /// Opened on first use, because a new member's directory doesn't exist at the start.
+    /// Opened on first use, because a new member's directory doesn't exist yet at startup.
     progress_file: Option<File>,
     /// The last write failed, perhaps in the middle of a line.
     is_broken: bool,

@@ -1,16 +1,20 @@
 //! Decides which leases a caller may use.
 //!
-//! A lease is a session that an etcd client opened. A caller may renew a lease, revoke it and bind
-//! keys to it if the caller may write all keys that are bound to it. Below feature level 3 the
-//! state machine lets every caller bind keys, so this module checks the rule before the request is
-//! proposed. It also refuses a key that the lease's owner may not write, since the owner could then
-//! no longer renew the lease.
+//! A lease is a session that an etcd client opened. The rule is: a caller may use a lease (renew
+//! it, revoke it, or bind keys to it) if the caller may write all keys that are already bound to
+//! the lease. Below feature level 3, the state machine doesn't enforce this rule for binding keys,
+//! so this module checks it before the request is proposed. This module also refuses to bind a key
+//! that the lease's owner may not write, since the owner could then no longer renew the lease.
 //!
-//! A lease's owner never changes, and the state machine refuses a request if the rules have changed
-//! since the check. So the checks about the owner still hold when the request is applied. The
-//! checks about the keys may not: below level 3, two other users can bind keys to the same lease at
-//! the same moment, and then only the owner may renew it. A lease has no owner only if it was
-//! opened before any role existed.
+//! The state may change between the check and the moment when the request is applied:
+//!
+//! - Checks that concern the owner stay valid. A lease's owner never changes, and the state machine
+//!   refuses the request if the access rules have changed since the check.
+//! - Checks that concern the bound keys may become outdated. Below level 3, two users other than
+//!   the owner can bind keys to a lease concurrently. It may be that neither can write the other's
+//!   key, and then only the owner can renew the lease.
+//!
+//! Every lease has an owner, unless it was opened before any role existed.
 
 use ringfence_core::{
     Claim, Command, Op, Put, Refusal, Request, SessionId, SessionKind, Span, State, Txn,
@@ -57,9 +61,10 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
         Command::Compact { .. }
         | Command::OpenSession(_)
         // Skipped here: one command renews the sessions of many callers, and `allow_renewal` has
-        // checked each caller.
+        // already checked each of those callers.
         | Command::RenewSessions { .. }
-        // Skipped here: the session's password authorizes attaching.
+        // Skipped here: a client that attaches to a session proves its right with the session's
+        // password.
         | Command::AttachSession { .. }
         | Command::ForceRelease { .. }
         | Command::SetPermits { .. }
@@ -77,16 +82,17 @@ fn each_session_of(txn: &Txn, check: &mut Check<'_>) -> Result<(), ServiceError>
     })
 }
 
-/// Checks that the caller may act for the leases that a request names, and may bind its keys to
-/// them. Call it only while rules are enforced.
+/// Checks that the caller may use the leases that a request names, and may bind the request's keys
+/// to those leases. Call this only while rules are enforced.
 ///
 /// # Errors
-/// [`Refusal::SessionForeign`]; [`ServiceError::Forbidden`] without a login.
+/// [`Refusal::SessionForeign`]; [`ServiceError::Forbidden`] if the caller isn't logged in.
 pub(super) async fn allow(member: &Member, principal: &Principal, request: &Request) -> Result<(), ServiceError> {
     if principal.has_the_machine() || names_only_own(member, principal, request) {
         return Ok(());
     }
-    // Catch up first: this member may not have applied the lease, or a key bound to it, yet.
+    // Catch up first: this member may not yet have applied the entry that opened the lease, or one
+    // that bound a key to it.
     member.reader.linearizable().await?;
     let (_, state) = member.replica.state();
     each_session(request, &mut |id, binds| may_act_for(member, principal, &state, id, binds))
@@ -104,8 +110,8 @@ fn names_only_own(member: &Member, principal: &Principal, request: &Request) -> 
     checked.is_ok()
 }
 
-/// Whether the caller owns the session. Anonymous clients share the sessions that they opened, as
-/// long as the anonymous user has a role.
+/// Whether the caller owns the session. If the anonymous user has a role, every anonymous client
+/// counts as the owner of all anonymously opened sessions.
 fn owns(member: &Member, principal: &Principal, session: &SessionOwnerAnswer) -> bool {
     *session.principal == *principal.name()
         && (!principal.name().is_empty() || principal.has(&member.replica, &Need::Login))
@@ -151,8 +157,8 @@ fn may_use(
     if is_shared && acts_for(state, principal.name(), id) { Ok(()) } else { Err(Refusal::SessionForeign(id).into()) }
 }
 
-/// Checks that the caller may renew these sessions, while rules are enforced. An expired token is
-/// accepted, so that its holder doesn't lose its locks.
+/// If rules are enforced, checks that the caller may renew these sessions. An expired login token
+/// is accepted, so that the caller doesn't lose its locks.
 ///
 /// # Errors
 /// As [`allow()`]; [`ServiceError::Unidentified`] for a deleted user.
@@ -168,7 +174,7 @@ pub(crate) async fn allow_renewal(
         return Err(ServiceError::Unidentified("the user of the token was deleted".into()));
     }
     let (_, state) = member.replica.state();
-    // Catch up before refusing: a session that is unknown here may be new.
+    // Catch up before refusing: a session that this member doesn't know may have just been opened.
     if ids.iter().any(|id| !matches!(may_renew_one(member, principal, &state, *id), Some(Ok(())))) {
         member.reader.linearizable().await?;
         let (_, state) = member.replica.state();
@@ -211,12 +217,12 @@ fn acts_for(state: &State, principal: &str, session: SessionId) -> bool {
     matches!(state.read(&ActsFor { principal, session }), Ok(true))
 }
 
-/// Reads a session's TTL and remaining time, without its keys. Refused with
-/// [`Refusal::SessionUnknown`].
+/// Reads a session's TTL and remaining time, without its keys. Fails with
+/// [`Refusal::SessionUnknown`] if there is no such session.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionTerm(pub SessionId);
 
-/// Answers [`SessionTerm`].
+/// The answer to [`SessionTerm`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionTermAnswer {
     /// The session's TTL, in milliseconds.
@@ -234,7 +240,7 @@ impl Query for SessionTerm {
     }
 }
 
-/// Lists the ids of the sessions above `after`, in order.
+/// Lists the session ids that are greater than `after`, in ascending order.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionIds {
     /// The last id of the previous page; 0 for the first page.

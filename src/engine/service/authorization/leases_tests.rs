@@ -1,4 +1,4 @@
-//! Tests users' access to other users' leases.
+//! Tests what a user may do with another user's lease.
 
 use bytes::Bytes;
 use ringfence_core::{
@@ -14,8 +14,8 @@ use crate::{Freshness, Service, ServiceError, proposer::fake::FakeCluster};
 
 const LEASE: SessionId = SessionId(77);
 
-/// Enforces rules under which alice may use `a/`, bob `b/`, carol both, root everything, and
-/// anonymous clients `free/`.
+/// Enforces rules under which alice may use `a/`, bob may use `b/`, and carol may use both
+/// prefixes. The user root may use all keys, and anonymous clients may use `free/`.
 fn users() -> (FakeCluster, impl Fn(&str) -> Service) {
     let (cluster, service) = service();
     enforce(&cluster, vec![rule("a/", "rwl")]);
@@ -147,7 +147,7 @@ async fn a_leases_ttl_needs_a_login_and_its_keys_need_read_permission() {
 }
 
 /// The lease may have a new key that this member hasn't applied yet, so the member must catch up
-/// before it checks.
+/// before it checks the caller's permissions.
 #[tokio::test]
 async fn using_another_users_lease_needs_a_linearizable_read() {
     let (cluster, by) = users();

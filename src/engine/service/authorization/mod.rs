@@ -1,11 +1,13 @@
 //! Checks a caller's permissions. Every request of every protocol passes through here.
 //!
-//! The check uses the access rules in the locally applied state. Before a member refuses, it
-//! catches up with the cluster and checks again, since the permission may be new.
+//! The check uses the access rules in the locally applied state. Before a member refuses a request,
+//! it catches up with the cluster and checks again, since the permission may have just been
+//! granted.
 //!
 //! - A write carries the revision of the rules that allowed it. The state refuses the write if the
-//!   rules have changed since, and the service then checks it again.
-//! - A read is also checked afterwards, so it returns nothing from a revision that forbids it.
+//!   rules have changed since, and the service then checks the write again.
+//! - A read is checked both before and after it runs, so it never returns data from a revision
+//!   whose rules forbid the read.
 //! - A [`Lasting`] permission is checked again after each change of the rules.
 //!
 //! In a cluster that never had rules, all of this costs one atomic load.
@@ -47,15 +49,15 @@ pub(crate) fn check(member: &Member, principal: &Principal, request: &dyn Guarde
     if member.replica.rules().enforced { principal.authorize(&member.replica, &request.needs()) } else { Ok(()) }
 }
 
-/// Stamps a write with its caller and the rules' revision, and checks its permissions. Returns the
-/// request to propose.
+/// Stamps a write with its caller and the rules' revision, and checks the caller's permissions.
+/// Returns the request to propose.
 pub(crate) async fn allow(
     member: &Member,
     principal: &Principal,
     request: &mut Request,
 ) -> Result<Request, ServiceError> {
     let InForceAnswer { rules, enforced } = member.replica.rules();
-    // Without rules, leave the caller out, so that older members can decode the request.
+    // If the cluster has no rules, omit the caller, so that older members can decode the request.
     let has_rules = rules > 0 || matches!(request.command, Command::ChangeAccess(_));
     request.by = has_rules.then(|| caller(principal, &request.command, rules)).flatten();
     if enforced {
@@ -72,8 +74,8 @@ pub(crate) async fn allow(
 }
 
 /// Answers a write that [`allow()`] refused. If the write is a retry, and its first attempt was
-/// applied while the rules still allowed it, returns that attempt's reply. An error would wrongly
-/// tell the caller that the write had failed.
+/// applied while the rules still allowed it, returns that attempt's reply. Returning the error in
+/// that case would wrongly tell the caller that the write had failed.
 pub(crate) fn refuse(member: &Member, request: &Request, error: ServiceError) -> Result<Reply, ServiceError> {
     let is_forbidden =
         matches!(error, ServiceError::Forbidden { .. } | ServiceError::Refused(Refusal::SessionForeign(_)));
@@ -107,14 +109,14 @@ fn spare_claims(member: &Member, principal: &Principal, txn: &mut Txn) {
 /// Returns the caller to record in the log, with the revision of the rules that allowed the
 /// command.
 pub(crate) fn caller(principal: &Principal, command: &Command, rules: u64) -> Option<Caller> {
-    // When the machine token switches enforcement, record no caller. The state machine then skips
-    // its check that the caller keeps admin rights.
+    // When an operator with the machine token turns enforcement on or off, record no caller. The
+    // state machine then skips its check that the caller keeps admin rights.
     let enforces = matches!(command, Command::ChangeAccess(AccessChange::Enforce(_)));
     (!enforces || !principal.has_the_machine()).then(|| Caller { principal: principal.name().to_owned(), rules })
 }
 
-/// Reads a session with its keys, if the caller may read all of them. The outer error comes from
-/// authorization, the inner one from the state.
+/// Reads a session with its keys, if the caller may read all of those keys. The outer error comes
+/// from authorization, and the inner error from the state machine.
 pub(crate) fn read_session(
     member: &Member,
     principal: &Principal,

@@ -22,8 +22,8 @@ pub enum Need {
     Write(Span),
     /// Permission to claim all of these lock names.
     Lock(Span),
-    /// Permission to see the owners and waiters of these lock names. Read or lock permission grants
-    /// it.
+    /// Permission to see the owners and waiters of these lock names. A caller has it if it has
+    /// either read or lock permission on the names.
     See(Span),
     /// The caller must be logged in, unless the anonymous user has a role.
     Login,
@@ -106,8 +106,8 @@ impl Guarded for Command {
                 needs
             }
             Self::Tree(tree) if tree.is_repair() => vec![Need::Admin],
-            // An operation without a path always fails, so it needs no permission. Even an empty
-            // command creates a revision, so every command needs a role.
+            // An operation without a path always fails, so it needs no permission on any key. But
+            // every tree command needs a role, because even an empty command creates a revision.
             Self::Tree(tree) => {
                 tree.ops.iter().filter(|op| !op.path.is_empty()).map(node_need).chain([Need::Role]).collect()
             }
@@ -121,7 +121,8 @@ impl Guarded for Command {
             Self::Claim(claim) => vec![Need::Lock(name(&claim.name))],
             Self::Release { name: released, .. } => vec![Need::Lock(name(released))],
             Self::Proclaim { name: proclaimed, .. } => vec![Need::Lock(name(proclaimed))],
-            // Setting the permits affects other users' claims, so it also needs write permission.
+            // Setting the permits affects other users' claims, so the caller also needs write
+            // permission.
             Self::SetPermits { name: set, .. } => vec![Need::Lock(name(set)), Need::Write(name(set))],
             Self::ForceRelease { .. }
             | Self::Compact { .. }
@@ -144,8 +145,8 @@ fn node_need(TreeOp { path, action }: &TreeOp) -> Need {
     }
 }
 
-/// Returns the keys that a caller needs a permission on to access this node. For the root these are
-/// the keys of all nodes, so that a role on `zk/` covers it.
+/// Returns the keys whose permissions control access to this node. For the root node, returns the
+/// keys of all nodes, so that a rule for the prefix `zk/` covers the root too.
 fn node_keys(path: &[u8]) -> Span {
     if path == b"/" { keys_below(path) } else { Span::Key(key_of(path)) }
 }
@@ -176,8 +177,8 @@ fn txn_needs(Txn { compare, then, otherwise }: &Txn, needs: &mut Vec<Need>) {
     }
 }
 
-/// Returns the keys that a put may write. A sequential key's number isn't known yet, so it counts
-/// as a prefix.
+/// Returns the keys that a put may write. A sequential put appends a number that isn't known yet,
+/// so its key is treated as a prefix.
 pub(super) fn put_keys(Put { key, sequential, .. }: &Put) -> Span {
     if *sequential { Span::Prefix(key.clone()) } else { Span::Key(key.clone()) }
 }
@@ -233,7 +234,7 @@ questions! {
     Queue: queue => vec![Need::See(Span::Key(queue.name.clone()))],
     Queues: queues => vec![Need::See(Span::Prefix(queues.prefix.clone()))],
     Owner: owner => vec![Need::See(Span::Key(owner.name.clone()))],
-    // These answers list the keys that are bound to the sessions.
+    // The answers to these queries list the keys that are bound to the sessions.
     Session: _ => vec![Need::Read(everything())],
     Sessions: _ => vec![Need::Read(everything())],
     // Every caller may see the statistics.

@@ -9,7 +9,7 @@ use ringfence_replica::Replica;
 use super::needs::Need;
 use crate::{errors::ServiceError, proposer::wall_ms, trace::Trace};
 
-/// The caller of a request. Clones share its cached grants.
+/// The caller of a request. Clones share one cache of the caller's grants.
 #[derive(Clone, Default)]
 pub struct Principal {
     identity: Arc<Identity>,
@@ -18,14 +18,15 @@ pub struct Principal {
     trace: Option<Arc<Trace>>,
 }
 
-/// Checks that a user's password record matches the password that the caller logged in with.
+/// A callback that checks whether a user's stored password record still matches the password that
+/// the caller logged in with.
 pub type Proof = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
 
 /// The reason why a token or certificate doesn't identify its bearer.
 pub type Rejection = Cow<'static, str>;
 
-/// Verifies a token again with its issuer's current keys, which may have changed since it was
-/// accepted.
+/// A callback that verifies a token again with the issuer's current keys. Those keys may have
+/// changed since the token was first accepted.
 pub type Recheck = Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
 
 #[derive(Default)]
@@ -49,7 +50,7 @@ struct Identity {
 struct CachedGrants {
     grants: Grants,
     disproved: bool,
-    /// The caller logged in with a password, and its user has since been deleted.
+    /// The caller logged in with a password, and that user has since been deleted.
     deleted: bool,
 }
 
@@ -59,21 +60,21 @@ impl Principal {
         Identity { name: name.into(), ..Identity::default() }.into()
     }
 
-    /// Creates the principal of an external issuer's token. It expires at `until`, in seconds since
-    /// 1970, and is accepted for `leeway` seconds more.
+    /// Creates a principal from an external issuer's token. The token expires at `until`, in
+    /// seconds since 1970, and is accepted for `leeway` seconds more.
     pub fn of_issuer(name: impl Into<String>, until: u64, leeway: u64, recheck: Recheck) -> Self {
         let (until, recheck) = (Some(until), Some(recheck));
         Identity { name: name.into(), until, leeway, recheck, ..Identity::default() }.into()
     }
 
-    /// Creates the principal of a password login. It is valid until `until`, and while `proof`
-    /// matches the user's password.
+    /// Creates a principal for a password login. The principal is valid until the time `until`, but
+    /// only as long as `proof` accepts the user's password record.
     pub fn proven(name: impl Into<String>, until: u64, proof: Proof) -> Self {
         Identity { name: name.into(), until: Some(until), proof: Some(proof), ..Identity::default() }.into()
     }
 
-    /// Creates an operator with the machine token, who may do everything. Operators use it to
-    /// recover from a lockout.
+    /// Creates the principal for a caller with the machine token, who may do everything. Operators
+    /// use that token to recover from a lockout.
     #[cfg(any(test, not(madsim)))]
     pub(crate) fn of_the_machine() -> Self {
         Identity { has_the_machine: true, ..Identity::default() }.into()
@@ -85,7 +86,7 @@ impl Principal {
         Identity { rejected: Some(why.into()), ..Identity::default() }.into()
     }
 
-    /// Returns the same caller, for a request in this trace.
+    /// Returns the same caller with this trace attached.
     #[must_use]
     pub fn in_trace(self, trace: Option<Trace>) -> Self {
         Self { trace: trace.map(Arc::new), ..self }
@@ -106,8 +107,8 @@ impl Principal {
         self.identity.has_the_machine
     }
 
-    /// The token's expiry time, in milliseconds since 1970. `None` without a token, and for the
-    /// machine token.
+    /// The token's expiry time, in milliseconds since 1970. `None` if the caller has no token, or
+    /// has the machine token.
     pub fn until_wall_ms(&self) -> Option<u64> {
         Some(self.identity.until?.saturating_mul(1000))
     }
@@ -158,7 +159,8 @@ impl Principal {
         Need::Admin.is_met(&self.cached_grants(replica).grants)
     }
 
-    /// Whether the locally applied rules grant this permission, even if they aren't enforced.
+    /// Whether the locally applied rules grant this permission, regardless of whether they are
+    /// enforced.
     pub(crate) fn has(&self, replica: &Replica, need: &Need) -> bool {
         self.has_the_machine() || need.is_met(&self.cached_grants(replica).grants)
     }
@@ -166,8 +168,9 @@ impl Principal {
     fn cached_grants(&self, replica: &Replica) -> Arc<CachedGrants> {
         let rules = replica.rules().rules;
         let cached = self.identity.cached_grants.read().clone();
-        // The initial cache entry has revision 0, which matches a cluster without rules. It can't
-        // serve a password login, whose proof hasn't been checked yet.
+        // The initial cache entry has revision 0, so it looks current in a cluster without rules.
+        // Don't use that entry for a password login, because the login's proof hasn't been checked
+        // yet.
         if cached.grants.rules == rules && (rules != 0 || self.identity.proof.is_none()) {
             return cached;
         }

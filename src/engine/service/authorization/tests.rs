@@ -62,7 +62,7 @@ pub fn role(name: &str, rules: Vec<Rule>) -> Command {
     Command::ChangeAccess(AccessChange::PutRole(Role { name: name.to_owned(), rules }))
 }
 
-/// Enforces rules under which root may do everything, and alice what `rules` allow.
+/// Enforces rules under which root may do everything, and alice may do what `rules` allow.
 pub fn enforce(cluster: &FakeCluster, rules: Vec<Rule>) {
     let all =
         Rule { span: Span::From(Bytes::new()), rights: Rights { read: true, write: true, lock: true, admin: true } };
@@ -83,9 +83,9 @@ fn put(key: &'static str) -> Command {
     Command::Txn(Txn { then: vec![Op::Put(Put::new(key, "v"))], ..Txn::default() })
 }
 
-/// The reference model: a rule is a key prefix and a verb. A request is allowed if a rule matches
-/// each (key, verb) pair that the request touches. A key that ends in `*` stands for a whole
-/// prefix. One rule must cover that prefix, since no two rules in this test add up to a range.
+/// The reference model: a rule is a key prefix and a verb. A request is allowed if every (key,
+/// verb) pair that it touches matches some rule. A key that ends in `*` stands for a whole prefix.
+/// A single rule must cover that prefix: in this test, several rules never combine to cover one.
 fn model(rules: &[(String, char)], touched: &[(String, char)]) -> bool {
     touched.iter().all(|(keys, verb)| {
         let keys = keys.trim_end_matches('*');
@@ -109,7 +109,7 @@ fn part(random: &mut SmallRng, depth: usize, touched: &mut Vec<(String, char)>) 
             Op::Put(Put { sequential: true, prev: true, ..Put::new(bytes, "v") })
         }
         2 => {
-            // The lock's name is before the last slash.
+            // The lock's name is the part of the key before the last slash.
             touch(key.clone(), 'l');
             Op::Put(Put { claim: PutClaim::Join, ..Put::new(format!("{key}/c"), "v") })
         }
@@ -273,7 +273,7 @@ async fn a_write_is_checked_again_if_the_rules_change_in_flight() {
     }
 }
 
-/// Guards against a client that sees a refusal although an earlier attempt was applied.
+/// A client must not see a refusal if an earlier attempt of its write was applied.
 #[tokio::test]
 async fn a_write_is_checked_again_if_the_first_rules_arrive_in_flight() {
     for (key, allowed) in [("a", true), ("b", false)] {

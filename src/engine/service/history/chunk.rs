@@ -1,5 +1,5 @@
-//! Packs the records of ended claims (holds) into chunks of two buffers each, so that recording a
-//! hold doesn't allocate.
+//! Packs holds into chunks. A *hold* is the record of a claim that has ended. Each chunk has two
+//! preallocated buffers, so recording a hold doesn't allocate.
 
 use ringfence_core::{SessionId, Token};
 use xxhash_rust::xxh3::xxh3_64;
@@ -9,21 +9,21 @@ const RECORDS: usize = 512;
 /// Maximum bytes of names, owners and reasons in a chunk.
 const TEXT_BYTES: usize = 32 << 10;
 
-/// The way in which a claim ended.
+/// How a claim ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// A client released it, or deleted its key.
+    /// A client released the claim, or deleted the claim's key.
     Released,
-    /// An operator released it by force.
+    /// An operator released the claim by force.
     Forced,
     /// The claim's session expired.
     Expired,
-    /// A client closed its session.
+    /// A client closed the claim's session.
     Closed,
 }
 
-/// A claim that has ended. Times are the leaders' wall clock; `T` represents a text field, either
-/// as bytes or as offsets into a chunk.
+/// A claim that has ended. Times come from the leader's wall clock. `T` is the type of the text
+/// fields: either bytes, or offsets into a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Hold<T> {
     /// The lock's name.
@@ -69,7 +69,8 @@ pub(super) struct Chunk {
 }
 
 impl Chunk {
-    /// Adds a hold. If it doesn't fit, begins a new chunk and returns the full one.
+    /// Adds a hold. If the hold doesn't fit, replaces `self` with a new chunk for it, and returns
+    /// the old, full chunk.
     pub fn push(&mut self, hold: &Hold<&[u8]>) -> Option<Self> {
         let is_full = self.records.len() == RECORDS || self.text.len() + text_bytes(hold) > TEXT_BYTES;
         let empty = || Self { records: Vec::with_capacity(RECORDS), text: Vec::with_capacity(TEXT_BYTES) };

@@ -11,11 +11,11 @@ use ringfence_core::{Span, State};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Maximum number of marked names. That many fit into a report of 400 KB. Further elections are
-/// shown as locks.
+/// Maximum number of marked names. This keeps a report to another member within about 400 KB.
+/// Further elections are shown as locks.
 const MARKS_MAX: usize = 50_000;
-/// How long a mark is kept while its name has no claims. A campaign marks the name before it claims
-/// it, so the mark must survive that gap.
+/// How long a mark is kept while its name has no claims. A campaign marks the name shortly before
+/// it makes its claim, and the mark must not expire in between.
 const GRACE: Duration = Duration::from_secs(15);
 
 /// The names that are marked as elections, keyed by their hashes.
@@ -24,12 +24,12 @@ pub(crate) struct Elections(Mutex<BTreeMap<u64, Mark>>);
 
 struct Mark {
     seen: Instant,
-    /// This member saw the campaign or the name's claims itself. It shares only confirmed marks;
-    /// otherwise members would keep each other's marks alive forever.
+    /// Whether this member itself saw the campaign, or saw claims on the name. A member shares only
+    /// its confirmed marks; otherwise members would keep each other's marks alive forever.
     is_confirmed: bool,
 }
 
-/// The sorted hashes of the marked names at one moment.
+/// A snapshot of the marked names, as sorted hashes.
 pub(crate) struct ElectionNames(Vec<u64>);
 
 impl ElectionNames {

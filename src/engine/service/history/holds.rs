@@ -16,18 +16,19 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::chunk::{Chunk, Ending, Hold};
 use crate::proposer::wall_ms;
 
-/// The number of holds kept per lock. The same number of waits that never got the lock is kept in
-/// addition.
+/// The number of holds kept per lock. Claims that ended while still waiting are counted separately,
+/// with the same limit.
 pub(super) const HOLDS_PER_LOCK: usize = 100;
-/// Maximum number of chunks for all locks, 80 KiB each. Beyond that the oldest is dropped.
+/// Maximum number of chunks, for all locks together. A chunk takes 80 KiB. Beyond this number, the
+/// oldest chunk is dropped.
 pub(super) const CHUNKS_MAX: usize = 200;
-/// Pruning runs after this many new chunks. Running it so rarely means that it visits each hold
-/// only a few times.
+/// Pruning runs after this many new chunks. It runs this rarely so that it visits each hold only a
+/// few times.
 const CHUNKS_PER_THINNING: usize = CHUNKS_MAX / 4;
-/// Maximum number of forced releases kept as events, and likewise of expiries. Each kind has its
-/// own limit, since one dead client can cause thousands of expiries.
+/// Maximum number of incidents kept of each kind: forced releases and expiries. The kinds are
+/// limited separately, since one dead client can cause thousands of expiries.
 const INCIDENTS_MAX: usize = 1000;
-/// A wildcard for all claims of a session. No claim has this token.
+/// A token value that stands for all claims of a session. No real claim has this token.
 const ALL_CLAIMS: Token = 0;
 
 type Incident = Arc<Hold<Vec<u8>>>;
@@ -107,9 +108,9 @@ impl Log {
     }
 }
 
-/// An index of the requests in one log entry that end claims, as sorted (session, token, position
-/// in the entry). An expiry has no request, and so no position. The buffer is reused for every
-/// entry.
+/// A lookup table of the causes that end claims in one log entry. It holds sorted tuples of
+/// session, token, and the request's position in the entry. The position is `None` for an expiry,
+/// which no request causes. The buffer is reused for every entry.
 #[derive(Default)]
 struct Causes(Vec<(SessionId, Token, Option<usize>)>);
 
@@ -127,7 +128,7 @@ impl Causes {
         self.0.sort_unstable();
     }
 
-    /// Returns how a claim ended, by which user, and for which reason.
+    /// Returns how a claim ended, which user ended it, and the reason that the user gave.
     fn of<'a>(&self, claim: &Grant, entry: &'a Entry) -> (Ending, &'a str, &'a str) {
         let causes = |token| {
             let first = self.0.partition_point(|cause| (cause.0, cause.1) < (claim.session, token));
@@ -138,7 +139,7 @@ impl Causes {
                 return (Ending::Expired, "", "");
             };
             let by = request.by.as_ref().map_or("", |caller| &caller.principal);
-            // Claims of one transaction share their token, so the name must match too.
+            // Claims that one transaction made have the same token, so the name must match too.
             match &request.command {
                 Command::Release { name, .. } if *name == claim.name => break,
                 Command::ForceRelease { name, reason, .. } if *name == claim.name => {
@@ -153,8 +154,9 @@ impl Causes {
 }
 
 impl Holds {
-    /// Returns a snapshot that shares the full chunks and copies the open one, so that readers
-    /// don't hold the lock while entries are applied.
+    /// Returns a snapshot of the history, so that readers don't hold the mutex and delay the
+    /// applying of entries. The snapshot shares the full chunks, and copies the chunk that is still
+    /// being filled.
     pub fn snapshot(&self) -> HoldsSnapshot {
         let log = self.0.lock();
         HoldsSnapshot {
@@ -177,7 +179,7 @@ impl Holds {
         };
         let (Some(last), Some(thinned)) = (old.back(), thinned(&old)) else { return };
         let mut log = self.0.lock();
-        // Chunks may have been added or dropped while the lock was released.
+        // Chunks may have been added or dropped while the mutex was unlocked.
         if let Some(position) = log.full.iter().position(|chunk| Arc::ptr_eq(chunk, last)) {
             let newer = log.full.split_off(position + 1);
             log.full = thinned.into_iter().chain(newer).collect();
@@ -186,8 +188,8 @@ impl Holds {
     }
 }
 
-/// Repacks the chunks without the excess holds of busy locks. Returns `None` if the newest chunks
-/// have no excess.
+/// Repacks the chunks without the excess holds of busy locks. Returns `None`, and skips the work,
+/// if the newest `CHUNKS_PER_THINNING` chunks contain no excess holds.
 fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
     let (mut counts, mut kept, mut has_surplus) = (HashMap::<u64, [usize; 2]>::new(), Vec::new(), false);
     for (age, chunk) in chunks.iter().rev().enumerate() {
@@ -210,10 +212,10 @@ fn thinned(chunks: &VecDeque<Arc<Chunk>>) -> Option<Vec<Arc<Chunk>>> {
     Some(packed)
 }
 
-/// The history of all locks at one moment.
+/// A snapshot of the history of all locks.
 pub(crate) struct HoldsSnapshot {
     pub(super) chunks: Vec<Arc<Chunk>>,
-    /// Forced releases, then expiries; each oldest first.
+    /// All forced releases, followed by all expiries. Each group is ordered oldest first.
     pub incidents: Vec<Incident>,
     since_wall_ms: u64,
 }
@@ -221,9 +223,9 @@ pub(crate) struct HoldsSnapshot {
 /// The history of one lock.
 #[derive(Debug, Default)]
 pub struct LockHistory<'a> {
-    /// The last holds, newest first.
+    /// The most recent holds, newest first.
     pub holds: Vec<Hold<&'a [u8]>>,
-    /// The last waits that ended without the lock, newest first.
+    /// The most recent claims that ended without ever getting the lock, newest first.
     pub gave_up: Vec<Hold<&'a [u8]>>,
     /// The start of the history. Holds that ended earlier may be missing.
     pub since_wall_ms: u64,

@@ -1,4 +1,5 @@
-//! Samples of the whole cluster's load: every ten seconds for an hour, every minute for a day.
+//! Samples of the whole cluster's load. A fine series covers the last hour in steps of ten seconds,
+//! and a coarse series covers the last day in steps of a minute.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -63,7 +64,7 @@ fn rounded(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
 
-/// The cluster's work during an interval.
+/// The cluster's writes, reads and latencies during an interval.
 #[derive(Default)]
 pub(super) struct Work {
     pub time: Duration,
@@ -119,8 +120,8 @@ impl Samples {
         }
     }
 
-    /// Returns the samples in this time range and their interval. Uses the fine series if the range
-    /// is short enough, and else the coarse one.
+    /// Returns the samples in this time range and the time between two samples. Uses the fine
+    /// series if the range is short enough, and the coarse series otherwise.
     pub fn between(&self, from_wall_ms: u64, to_wall_ms: u64, names: &KeySet) -> (Duration, Vec<Load>) {
         let is_short = Duration::from_millis(to_wall_ms.saturating_sub(from_wall_ms)) <= FINE_STEP * FINE_SAMPLES;
         let (step, series) =

@@ -1,15 +1,14 @@
-//! The cluster's recent history, for operators. It is kept in bounded memory and is only displayed.
-//! It isn't compiled into the simulation.
+//! The cluster's recent history, for operators. The history is kept in bounded memory and is used
+//! only for display. This module isn't compiled into the simulation.
 //!
-//! | file | job | |---|---|
-//! | `holds`, `chunk` | ended holds of locks, from the applied log |
-//! | `elections` | the names that clients use as elections |
-//! | `load`, `waiters` | samples of the cluster's load |
-//! | `roster` | the members' states, leader changes and their events |
-//! | `store` | all of these together, and the report for other members |
-//! | `recorder` | the tasks that ask other members and take samples |
+//! - `holds` and `chunk` record the lock claims that have ended.
+//! - `elections` tracks which names clients use as elections.
+//! - `load` and `waiters` keep samples of the cluster's load.
+//! - `roster` records changes in the members' states, and changes of leader.
+//! - `store` combines all of these, and builds the report for other members.
+//! - `recorder` runs the tasks that poll other members and take samples.
 //!
-//! Callers read it through [`crate::visible`], which applies their rights.
+//! Callers read the history through [`crate::visible`], which filters it by their permissions.
 
 mod chunk;
 mod elections;

@@ -69,8 +69,8 @@ pub async fn announce_stop(callers: &Callers, node: &dyn Membership) {
     exchange(history, node, ANNOUNCE_TIMEOUT).await;
 }
 
-/// Exchanges reports with the other members. Returns the reports received and this member's own, by
-/// node id.
+/// Exchanges reports with the other members. Returns all reports by node id, including this
+/// member's own.
 async fn exchange(history: &History, node: &dyn Membership, deadline: Duration) -> BTreeMap<u64, Report> {
     let (own_id, own) = (node.status().id, &history.report());
     let others = node.members().into_iter().map(|member| member.id).filter(|id| *id != own_id);
@@ -102,7 +102,7 @@ async fn measure_disk(history: &History, data_dir: Option<PathBuf>) {
     }
 }
 
-/// Records each raft election that this member wins. The other members learn of it from this
+/// Records each raft election that this member wins. The other members learn of the win from this
 /// member's reports.
 async fn record_takeovers(history: &History, node: &dyn Membership) {
     let (mut seen, mut led_until, own_id) = (node.leadership(), None::<Instant>, node.status().id);
@@ -156,9 +156,9 @@ struct Recorder {
     account: Account,
     /// The cluster's writes, reads and latencies since the last sample.
     work: Work,
-    /// Each member's log syncs since the last sample.
+    /// The latencies of each member's log syncs since the last sample.
     syncs: BTreeMap<u64, Latencies>,
-    /// The reports of the last poll.
+    /// The reports that the last poll received.
     reports: BTreeMap<u64, Report>,
     /// The leader's revision at the last poll.
     revision: Option<u64>,
@@ -206,8 +206,8 @@ impl Recorder {
         self.reports = reports;
     }
 
-    /// Adds the work done since the previous poll. Work from a time without polls is left out,
-    /// because it would show as a false peak.
+    /// Adds the work done since the previous poll. If the previous poll got no counters, the work
+    /// in that gap is left out, because it would show up as a false peak.
     fn count(&mut self, revision: Option<u64>, reports: &BTreeMap<u64, Report>) {
         self.work.writes += revision.zip(self.revision).map_or(0, |(now, before)| now.saturating_sub(before));
         self.revision = revision;

@@ -7,12 +7,13 @@ use ringfence_proto::{
     v1::MemberStatus,
 };
 
-/// Maximum number of state changes kept per member, and of events in total: one a minute for a day.
+/// Maximum number of state changes kept per member. The same limit applies to the events of all
+/// members together. It is enough for one change a minute for a day.
 const CHANGES_MAX: usize = 1440;
 /// Maximum number of leader changes kept.
 const TAKEOVERS_MAX: usize = 100;
-/// How long a member that has never answered isn't counted as down, since members start one after
-/// the other.
+/// A member that has never answered counts as down only after this long, since members start one
+/// after another.
 const START_GRACE_MS: u64 = 10_000;
 
 /// A member's state.
@@ -37,7 +38,7 @@ pub enum MemberChange {
     Stopped,
     /// The member answers again.
     Up,
-    /// The member was restarted. Holds its new version, if the version has changed.
+    /// The member was restarted. The field is its new version, if the version has changed.
     Restarted(Option<String>),
     /// The member joined the cluster.
     Added,
@@ -59,9 +60,9 @@ pub struct MemberEvent {
 /// One member's history.
 #[derive(Clone, Debug, Default)]
 pub struct MemberRecord {
-    /// Each state with the wall time of its start, oldest first.
+    /// The member's states, oldest first, each with the wall time at which it began.
     pub states: VecDeque<(u64, MemberState)>,
-    /// The newest status, or the reason why there is none.
+    /// The member's newest status. If the member doesn't answer, the status says why.
     pub status: MemberStatus,
     /// The size of the member's disk, if the member reports it.
     pub disk_total_bytes: Option<u64>,
@@ -69,7 +70,7 @@ pub struct MemberRecord {
     pub sync_p99_ms: Option<f64>,
     listed_wall_ms: u64,
     last_answer: Option<Answer>,
-    /// The id of the member's last process that announced its shutdown.
+    /// The id of the member's most recent process that announced a shutdown.
     stopped_process: Option<u64>,
 }
 
@@ -127,7 +128,8 @@ impl MemberRecord {
     }
 }
 
-/// The history of the cluster's members. Like their status, it needs no permission to read.
+/// The history of the cluster's members. Reading it needs no permission, just like reading the
+/// members' status.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     /// The current members by node id.
@@ -139,8 +141,8 @@ pub struct Roster {
 }
 
 impl Roster {
-    /// Sets the list of members, and records additions and removals as events if `is_news`. Pass
-    /// false while this member is still replaying old log entries.
+    /// Sets the list of members, and records additions and removals as events if `is_news` is true.
+    /// Pass false while this member is still replaying old log entries.
     pub(super) fn list(&mut self, wall_ms: u64, ids: &[u64], is_news: bool) {
         let removed = self.members.keys().filter(|id| !ids.contains(id)).map(|id| (*id, MemberChange::Removed));
         let added = ids.iter().filter(|id| !self.members.contains_key(id)).map(|id| (*id, MemberChange::Added));
@@ -165,8 +167,8 @@ impl Roster {
             }
             member.disk_total_bytes = report.map(|report| report.disk_total_bytes).filter(|bytes| *bytes > 0);
         } else if member.is_up() {
-            // If `node` is a leader that failed, use the time from its successor's report, which is
-            // more exact.
+            // If `node` is a leader that failed, take the time of the failure from its successor's
+            // report, which is more exact than this poll.
             let seen_ms = member.last_answer.as_ref().map_or(0, |answer| answer.wall_ms);
             let lost = self.takeovers.values().next_back().filter(|takeover| {
                 takeover.previous == node && takeover.reason() == TakeoverReason::Lost && takeover.wall_ms > seen_ms

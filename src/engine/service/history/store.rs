@@ -14,8 +14,8 @@ use tokio::time::Instant;
 use super::{elections::Elections, holds::Holds, load::Samples, roster::Roster};
 use crate::proposer::wall_ms;
 
-/// The number of leader changes in a report. Members pass them to each other, so that they survive
-/// a rolling restart.
+/// The number of leader changes in a report. Members pass these records to each other, so that the
+/// records survive a rolling restart.
 const TAKEOVERS_REPORTED: usize = 16;
 
 /// One member's record of the recent past.
@@ -29,7 +29,8 @@ pub struct History {
     pub(crate) reads: Counter,
     pub(super) disk_total_bytes: AtomicU64,
     pub(super) stopping: AtomicBool,
-    /// The last term in which the leader began a leadership transfer, and when it began.
+    /// The last term in which the leader began a leadership transfer, and the time at which that
+    /// transfer began.
     pub(super) handover: Mutex<Option<(u64, Instant)>>,
 }
 
@@ -41,7 +42,7 @@ impl History {
         Arc::new(history)
     }
 
-    /// Merges another member's report, and returns this member's own.
+    /// Merges another member's report, and returns this member's own report.
     pub(crate) fn exchange(&self, from: u64, theirs: &Report) -> Report {
         self.learn(from, theirs);
         let mut own = self.report();

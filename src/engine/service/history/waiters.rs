@@ -1,8 +1,9 @@
-//! Counts waiting claims without storing their names, in a form that later gives each caller the
-//! total that it may see.
+//! Counts waiting claims without storing their lock names. The counts still let each caller see a
+//! total for only the locks that it may see.
 //!
-//! The start and end keys of all access rules divide the lock names into sections, and each section
-//! has a count. A caller's total is the sum over the sections that it may see completely.
+//! The start and end keys of all access rules divide the range of lock names into sections, and
+//! each section has its own count. A caller's total is the sum over the sections that the caller
+//! may see completely.
 
 use std::{collections::BTreeSet, ops::Bound};
 
@@ -12,10 +13,12 @@ use ringfence_core::{Span, State, access::Access};
 use super::elections::ElectionNames;
 use crate::keyset::{Interval, KeySet, interval};
 
-/// Maximum number of sections with waiters in a sample. Beyond it, the sample keeps only the total.
+/// Maximum number of non-empty sections in a sample. If more sections have waiters, the sample
+/// keeps only the overall total.
 const SECTIONS_MAX: usize = 64;
 
-/// The claims that waited for locks at one moment. Candidates of elections don't count.
+/// The number of claims that were waiting for locks when a sample was taken. Election candidates
+/// don't count.
 #[derive(Default)]
 pub(crate) struct Waiters {
     total: u64,

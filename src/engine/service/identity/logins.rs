@@ -1,12 +1,12 @@
 //! Limits concurrent password checks, and caches recent successful ones.
 //!
 //! Argon2id takes a CPU for tens of milliseconds, to slow down guessing. After a restart hundreds
-//! of clients log in at once, mostly as the same user. So a member caches a correct password's
-//! signing key for some minutes. The cache is keyed by a MAC of the password and the user's whole
-//! record. The MAC's key never leaves this process.
+//! of clients log in at once, mostly as the same user. So once a password is verified, a member
+//! caches the signing key derived from it for a few minutes. The cache key is a MAC of the password
+//! and the user's whole record. The secret behind the MAC never leaves this process.
 //!
-//! - A change of the password or the roles changes the MAC, and a deleted user has none, so the old
-//!   entry is never found again.
+//! - Changing the password or the roles changes the MAC, so the old cache entry is never found
+//!   again. The same holds for a deleted user, who has no record.
 //! - Wrong passwords and unknown users aren't cached, and always take the full time.
 
 use std::{
@@ -36,11 +36,11 @@ use crate::{limits::RETRY_AFTER_MS, reader::ReadError};
 /// 19 MiB.
 const TRIED_MIN: usize = 2;
 const TRIED_MAX: usize = 4;
-/// Maximum number of queued logins. At the end of a full queue, a login waits about a minute.
+/// Maximum number of queued logins. The last login in a full queue waits about a minute.
 const WAITING_MAX: usize = 4096;
 /// How long a verified password stays cached.
 const REMEMBERED_FOR: Duration = Duration::from_secs(5 * 60);
-/// Maximum number of cached passwords. Beyond it the oldest is evicted.
+/// Maximum number of cached passwords. When the cache is full, the oldest entry is evicted.
 const REMEMBERED_MAX: usize = 4096;
 
 /// Checks passwords, with a concurrency limit and a cache.
@@ -72,13 +72,13 @@ impl Default for Logins {
 }
 
 impl Logins {
-    /// Verifies a user's password, and returns `None` if it is wrong. Waits for a free slot. Cancel
-    /// safe.
+    /// Verifies a user's password, and returns `None` if the password is wrong. Waits if too many
+    /// checks are already running. Cancel safe.
     ///
     /// # Errors
     /// [`ReadError::Overloaded`], [`ReadError::Stopping`].
     pub async fn open(&self, user: &User, password: String) -> Result<Option<Arc<Password>>, ReadError> {
-        // Reject it without hashing: no stored password is this long.
+        // Reject the password without hashing: no stored password is this long.
         if password.len() > PASSWORD_BYTES_MAX {
             return Ok(None);
         }
@@ -125,8 +125,8 @@ impl Logins {
         context.sign().as_ref().try_into().ok()
     }
 
-    /// Looks up the cache. The timing reveals nothing about passwords, because nobody can choose a
-    /// MAC without the key.
+    /// Looks a MAC up in the cache. The lookup's timing reveals nothing about passwords, because an
+    /// attacker can't compute or choose a MAC without the secret key.
     fn cached(&self, mac: Option<&Mac>) -> Option<Arc<Password>> {
         let remembered = self.remembered.lock();
         let cached = remembered.get(mac?).filter(|cached| cached.since.elapsed() < REMEMBERED_FOR);

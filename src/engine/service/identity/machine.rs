@@ -1,5 +1,6 @@
 //! The machine token, which grants all permissions on this member. It is stored in a file that only
-//! the server's OS user can read. That user can read all data files anyway.
+//! the server's OS user can read. The token gives that user nothing new, since the user can already
+//! read all data files.
 
 use std::{
     fs::{self, OpenOptions},
@@ -17,7 +18,7 @@ const FILE: &str = ".machine-token";
 /// The prefix of machine tokens.
 const BEGINNING: &str = "rfm.";
 
-/// Writes a new token, which is valid until the next start.
+/// Writes a new token, which is valid until the server restarts.
 pub(super) fn write(directory: &Path) -> io::Result<String> {
     let token = format!("{BEGINNING}{}", encoded(&rand::random::<[u8; 32]>()));
     let (file, new) = (directory.join(FILE), directory.join(format!("{FILE}.new")));

@@ -1,10 +1,9 @@
 //! Authentication: finds the [`Principal`] for the credentials of a request or a connection.
 //!
-//! | credential | principal | |---|---|
-//! | a token that this cluster issued for a password | the user, until its password changes |
-//! | a token of another issuer (JWT) | its subject |
-//! | a client certificate | its name |
-//! | the machine's token | an operator who can read this member's files |
+//! - A token from a password login identifies its user, until that user's password changes.
+//! - A JWT from an external issuer identifies the token's subject.
+//! - A client certificate identifies the name in the certificate.
+//! - The machine token identifies an operator who can read this member's files.
 //!
 //! A token takes precedence over a certificate. Invalid credentials are refused only while rules
 //! are enforced: see [`Principal::rejected`].
@@ -146,9 +145,9 @@ impl Identities {
         user: String,
         password: String,
     ) -> Result<(Arc<User>, Arc<Password>), ServiceError> {
-        // Replace an unknown user by an empty one. That keeps the name out of the audit trail,
-        // since it may be a password typed into the wrong field. The refusal also takes as long as
-        // for a wrong password.
+        // Treat an unknown user as a user with an empty name. This keeps the given name out of the
+        // audit trail, where it doesn't belong because it may be a password typed into the wrong
+        // field. It also makes the refusal take as long as for a wrong password.
         let nobody = |_| Arc::new(User { name: String::new(), password: Bytes::new(), roles: Vec::new() });
         let user = member.replica.read(&UserNamed(user)).unwrap_or_else(nobody);
         let Some(password) = self.logins.open(&user, password).await? else {
@@ -159,7 +158,7 @@ impl Identities {
         Ok((user, password))
     }
 
-    /// Hashes a password for the state.
+    /// Hashes a password into the record that the state stores.
     pub(crate) async fn password_record(&self, password: String) -> Result<Bytes, ServiceError> {
         Ok(self.logins.in_turn(move || passwords::record(&password)).await??)
     }

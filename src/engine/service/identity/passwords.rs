@@ -1,8 +1,8 @@
 //! The stored form of passwords.
 //!
 //! Argon2id derives a key pair from a password and its salt, and the state keeps only the public
-//! key. An attacker with the state or a backup can guess passwords, at argon2id's cost for each,
-//! but can't forge tokens.
+//! key. An attacker with the state or a backup can't forge tokens. The attacker can only guess
+//! passwords, and must run argon2id for each guess.
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
@@ -12,8 +12,8 @@ use ringfence_core::Refusal;
 
 /// Maximum length of a password.
 pub const PASSWORD_BYTES_MAX: usize = 1024;
-/// The algorithm name at the start of a record, which uses the usual `$`-separated format of
-/// password hashes.
+/// The algorithm name at the start of a password record. Records use the usual `$`-separated format
+/// of password hashes.
 const KIND: &str = "argon2id-ed25519";
 const SALT_BYTES: usize = 16;
 /// Argon2id's parameters, as OWASP recommends: 19 MiB, two passes, one thread.
@@ -57,8 +57,8 @@ impl Record {
 }
 
 impl Password {
-    /// Verifies a password against a record; `None` if it is wrong. It takes just as long if the
-    /// record is missing or invalid.
+    /// Verifies a password against a record; returns `None` if the password is wrong. The check
+    /// takes just as long if the record is missing or invalid.
     pub(super) fn open(password: &str, record: &[u8]) -> Option<Self> {
         let Some(record) = Record::read(record) else {
             key(password, &[0; SALT_BYTES], COST);
@@ -73,7 +73,7 @@ impl Password {
     }
 }
 
-/// Whether the message was signed with the key that this record's password derives.
+/// Whether the message was signed with the key derived from this record's password.
 pub(super) fn has_signed(record: &[u8], message: &[u8], signature: &[u8]) -> bool {
     Record::read(record)
         .is_some_and(|record| UnparsedPublicKey::new(&ED25519, record.public).verify(message, signature).is_ok())

@@ -1,6 +1,6 @@
-//! The tokens that this cluster issues at a password login. Each holds the user, the expiry time,
-//! and a signature by a key that is derived from the password. So every member can verify a token,
-//! but none can forge one.
+//! The tokens that this cluster issues at a password login. A token contains the user's name, the
+//! expiry time, and a signature. The signing key is derived from the password, and members store
+//! only the public key. So every member can verify a token, but no member can forge one.
 
 use std::time::Duration;
 
@@ -32,8 +32,8 @@ pub(super) fn is_own(token: &str) -> bool {
     token.starts_with(BEGINNING)
 }
 
-/// Parses a token into a principal. Its signature is checked later, against the user's password
-/// record.
+/// Parses a token into a principal. The token's signature is checked later, against the user's
+/// password record.
 pub(super) fn principal(token: &str) -> Principal {
     read(token).unwrap_or_else(|| Principal::rejected("the token is damaged"))
 }

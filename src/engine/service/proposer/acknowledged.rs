@@ -2,7 +2,8 @@
 //!
 //! A follower relays the leader's reply to its client at once, but applies the write a moment
 //! later. So that clients still see their own writes, the follower's stale reads and new watches
-//! wait until it has applied them. That is cheaper than delaying the reply to every write.
+//! wait until the follower has applied those writes. Making reads wait is cheaper than delaying the
+//! reply to every write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,7 +22,7 @@ pub(crate) struct Acknowledged {
 }
 
 impl Acknowledged {
-    /// Records the leader's replies. Call it before the callers get them.
+    /// Records the leader's replies. Call this before passing the replies on to the clients.
     pub fn note(&self, replies: &[Result<Reply, Refusal>]) {
         for reply in replies.iter().flatten() {
             match reply {
@@ -49,7 +50,8 @@ impl Acknowledged {
         Some(self.unplaced.load(Ordering::Acquire)).filter(|count| *count > self.applied.load(Ordering::Acquire))
     }
 
-    /// Records that the writes up to this count from [`Self::unplaced`] are applied.
+    /// Records that the first `count` writes without a revision are applied. `count` is a value
+    /// that [`Self::unplaced`] returned.
     pub fn applied(&self, count: u64) {
         self.applied.fetch_max(count, Ordering::AcqRel);
     }

@@ -1,10 +1,11 @@
 //! The leader's view of the state's clock.
 //!
-//! It starts at the state's clock when this node becomes leader, and advances with this node's
-//! monotonic clock. Time in which the process is stopped or the machine is suspended must not
-//! count: renewals wait unread in the sockets then, and their sessions would expire. To detect such
-//! pauses, a task reads the clock every [`PULSE`]. If a reading is more than [`LATE_MAX`] late, the
-//! gap counts as only one pulse.
+//! When this node becomes leader, its clock starts at the time stored in the state, and then
+//! advances with the node's monotonic clock. Time in which the process is stopped or the machine is
+//! suspended must not count. During such a pause, renewals wait unread in the sockets, so counting
+//! the pause would expire their sessions. To detect such pauses, a task reads the clock every
+//! [`PULSE`]. If a reading is more than [`LATE_MAX`] late, the clock advances by only one pulse
+//! instead of the whole gap.
 //!
 //! That threshold, a quarter of a second, is well above a busy machine's scheduling delays, so the
 //! clock doesn't fall behind under load. It is also half of the shortest TTL, so a pause alone
@@ -70,8 +71,8 @@ impl Clock {
         let counted = if gap > PULSE + LATE_MAX { PULSE } else { gap };
         reading.at += counted;
         reading.paused += gap - counted;
-        // Never go backwards: concurrent callers may get the lock in a different order than they
-        // read the time.
+        // Never go backwards: concurrent callers may get the lock in a different order from the one
+        // in which they read the time.
         reading.last_read = reading.last_read.max(now);
         u64::try_from(reading.at.as_millis()).unwrap_or(u64::MAX)
     }

@@ -1,5 +1,5 @@
 //! A slot that holds the consensus node once it has started. The proposer can't get the node at
-//! construction, because the node needs the proposer to handle forwarded writes.
+//! construction, because the proposer must exist first: the node passes forwarded writes to it.
 
 use std::sync::Arc;
 

@@ -1,12 +1,14 @@
 //! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
-//! Each lane has one *runner* task, and a few more while its queue holds more than one entry's
-//! worth of writes. A runner takes as many writes as fit into an entry, sends them and waits for
-//! the outcome. It ends when the queue is empty. So a lone write is sent at once, and the writes
-//! that arrive meanwhile form the next batch. If many clients write again as soon as they are
-//! answered, the runner waits for most of them ([`ringfence_replica::BatchDelay`]). After a leader
-//! change a new runner takes over, so that only the callers of the batch in flight wait for the old
-//! leader.
+//! Each lane has one *runner* task, and starts a few more while its queue holds more writes than
+//! fit into one entry. A runner takes as many writes as fit into an entry, sends them and waits for
+//! the outcome. The runner exits when the queue is empty. So a lone write is sent at once, and the
+//! writes that arrive meanwhile form the next batch. If many clients write again as soon as they
+//! are answered, the runner briefly waits for their next writes
+//! ([`ringfence_replica::BatchDelay`]).
+//!
+//! After a leader change, a new runner takes over the queue. So only the batch that is already in
+//! flight has to wait for the old leader's answer.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -42,7 +44,8 @@ enum Way {
 
 /// The outcome of a batch.
 enum Fate {
-    /// The batch was applied. Holds the replies, and the number of callers that they unblock.
+    /// The batch was applied. The fields are the replies, and the number of callers that the batch
+    /// unblocks.
     Done(Replies, usize),
     /// The batch was certainly not applied.
     NotDone,
@@ -79,14 +82,14 @@ pub(super) async fn submit(
     receiver.await.unwrap_or(Err(WriteError::Unknown))
 }
 
-/// Starts a runner for this lane, unless it has enough of them.
+/// Starts a runner for this lane, unless the lane already has enough runners.
 fn begin(inner: &Arc<Inner>, kind: Kind) {
     if inner.lanes.of(kind).begin_runner() {
         tokio::spawn(run(inner.clone(), kind));
     }
 }
 
-/// Sends this lane's batches until it has no work for this runner.
+/// Sends batches from this lane until the lane has no more work for this runner.
 async fn run(inner: Arc<Inner>, kind: Kind) {
     let lane = inner.lanes.of(kind);
     while !lane.end_runner() {
@@ -142,7 +145,8 @@ async fn changed(inner: &Inner, seen: &Leadership) {
 /// Returns `None` if no writes are left.
 async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     loop {
-        // Register before checking, so that a clock that is set in between isn't missed.
+        // Register before checking, so that the notification isn't missed if the clock starts right
+        // after the check.
         let mut clock_started = std::pin::pin!(inner.clock_started.notified());
         clock_started.as_mut().enable();
         if inner.stopping.is_stopping() {
@@ -157,8 +161,8 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
             }
         } else {
             // This node isn't the leader. Fail the writes that were forwarded to it, so that their
-            // senders find the new leader. If it is cut off, it won't find a leader, so fail all
-            // writes.
+            // senders find the new leader. If this node is cut off, it won't find a leader either,
+            // so fail its own writes too.
             answer_all(queue.take_where(|group| group.is_forwarded() || seen.cut_off), &WriteError::NoLeader);
             if let Some(leader) = seen.leader {
                 return Some((Way::There(leader), seen));
@@ -177,8 +181,8 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     }
 }
 
-/// Takes the next batch. Fails the groups that have timed out, and forwarded groups that would have
-/// to be forwarded again.
+/// Takes the next batch. Groups that have timed out are answered with an error. So are groups that
+/// another member forwarded, if they would have to be forwarded again.
 fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
@@ -269,7 +273,7 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
         }
     };
     match fate {
-        // If the number of replies is wrong, they can't be matched to their callers.
+        // If the number of replies is wrong, the replies can't be matched to their callers.
         Fate::Done(replies, _) if replies.len() != count => Fate::Unknown,
         fate => fate,
     }

@@ -2,8 +2,8 @@
 
 use ringfence_core::Refusal;
 
-/// The limit's name in the `LimitExceeded` refusal with which the leader reports a full state to a
-/// follower. Older followers pass that refusal on to clients unchanged.
+/// The leader reports a full state to a follower as a `LimitExceeded` refusal with this limit name.
+/// Older followers pass that refusal on to clients unchanged.
 const STATE_MEMORY: &str = "the state's memory";
 
 /// The reason why a write got no reply from the state machine.
@@ -12,8 +12,8 @@ pub enum WriteError {
     /// No leader could be reached in time. The write wasn't applied: retry.
     #[error("no leader could be reached in time; nothing was done")]
     NoLeader,
-    /// The write may have been applied, or may be later. A request with an id can be resent
-    /// unchanged.
+    /// The write may have been applied, or may still be applied later. A request with an id can be
+    /// resent unchanged.
     #[error("it is not known whether the write was done")]
     Unknown,
     /// The queue is full. The write wasn't applied: retry after this time.
@@ -37,7 +37,8 @@ pub enum WriteError {
 }
 
 impl WriteError {
-    /// Converts a full-state error into a refusal, which can be sent among an entry's replies.
+    /// Converts a `StateFull` error into a refusal, so that the leader can send it to a follower as
+    /// one of an entry's replies.
     pub(super) fn as_refusal(&self) -> Option<Refusal> {
         let Self::StateFull { limit, actual } = *self else { return None };
         Some(Refusal::LimitExceeded { what: STATE_MEMORY.to_owned(), limit, actual })

@@ -117,7 +117,7 @@ impl Fake {
 }
 
 pub const NOBODY: Leadership = Leadership { term: 1, leader: None, is_me: false, cut_off: false };
-/// A former leader that no majority answers.
+/// A former leader that gets no answers from a majority.
 pub const CUT_OFF: Leadership = Leadership { term: 1, leader: None, is_me: false, cut_off: true };
 pub const ME: Leadership = Leadership { term: 1, leader: Some(1), is_me: true, cut_off: false };
 pub const OTHER: Leadership = Leadership { term: 1, leader: Some(2), is_me: false, cut_off: false };
@@ -133,8 +133,8 @@ pub struct FakeCluster {
     pub stopping: Stopping,
 }
 
-/// Builds a proposer and a reader on a fake that starts with this leadership, and admits `permits`
-/// proposals.
+/// Builds a proposer and a reader on a fake consensus. The fake starts with this leadership, and
+/// lets `permits` proposals through.
 pub fn fake_cluster(leadership: Leadership, permits: usize) -> FakeCluster {
     bounded(leadership, permits, StateBound::default())
 }

@@ -15,13 +15,13 @@ use crate::trace::TraceSpan;
 /// How long a write waits for a leader. It is long enough for several elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The sender of a group of writes. Each origin has its own line in the queue.
+/// The sender of a group of writes. Each origin has its own sub-queue, called a *line*.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
     /// A user of this member; the name is empty for anonymous callers.
     Principal(String),
-    /// Writes that other members forward, and this member's internal writes. They share one line,
-    /// because the forwarding member has already scheduled its users fairly.
+    /// Writes that other members forward, and this member's internal writes. They all share one
+    /// sub-queue, because the forwarding member has already scheduled its users fairly.
     Members,
 }
 
@@ -30,7 +30,7 @@ impl Origin {
     pub const ANONYMOUS: Self = Self::Principal(String::new());
 }
 
-/// The size of queued writes, or a limit for it.
+/// The size of queued writes, or a limit on that size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     /// The number of requests.
@@ -45,7 +45,8 @@ impl Size {
         self.requests <= most.requests && self.bytes <= most.bytes
     }
 
-    /// This size's share of a budget, requests and bytes combined. Useful only for comparisons.
+    /// Combines requests and bytes into one number that says how much of `budget` this size uses.
+    /// The number has no unit, and is useful only for comparing sizes.
     pub fn share_of(self, budget: Self) -> usize {
         self.requests * budget.bytes + self.bytes * budget.requests
     }
@@ -88,7 +89,7 @@ pub struct Group {
     pub requests: Vec<Request>,
     /// The requests' approximate size in bytes.
     pub bytes: usize,
-    /// The sender, which determines the line that the group waits in.
+    /// The sender, which determines the sub-queue that the group waits in.
     pub origin: Origin,
     /// The requests are idempotent, so the proposer retries them after an unknown outcome.
     pub repeatable: bool,
@@ -123,7 +124,8 @@ impl Group {
         }
     }
 
-    /// Whether the group was sent to this member as the leader. It must not be forwarded again.
+    /// Whether the group was sent to this member as the leader. Such a group must not be forwarded
+    /// again.
     pub fn is_forwarded(&self) -> bool {
         self.origin == Origin::Members
     }
@@ -133,15 +135,17 @@ impl Group {
         Size { requests: self.requests.len(), bytes: self.bytes }
     }
 
-    /// Sends the answer, if the caller still waits. If an earlier attempt may have been applied, a
-    /// failure that describes only the last attempt is reported as [`WriteError::Unknown`].
+    /// Sends the answer, if the caller still waits. Some failures prove only that the last attempt
+    /// wasn't applied. If an earlier attempt may have been applied, such a failure is reported as
+    /// [`WriteError::Unknown`].
     pub fn answer(self, answer: Result<Replies, WriteError>) {
         let full = |replies: &Replies| {
             replies.iter().filter_map(|reply| reply.as_ref().err()).find_map(WriteError::of_refusal)
         };
         // A full-state refusal normally fails the whole group. Two kinds of group keep one reply
-        // per request instead: a forwarded group, which may hold many clients' requests, and a
-        // connection's ordered writes, of which the earlier ones were applied.
+        // per request instead. A forwarded group does, because it may hold many clients' requests.
+        // A group of one connection's ordered writes does, because the writes before the refused
+        // one were applied.
         let is_ordered = !self.maybe_done && self.requests.first().is_some_and(|request| request.connection != 0);
         let answer = match answer {
             Ok(replies) if !self.is_forwarded() && !is_ordered => full(&replies).map_or(Ok(replies), Err),
@@ -173,8 +177,9 @@ impl Group {
     }
 }
 
-/// Whether a retry can get this refusal although an earlier attempt was applied, because the stored
-/// reply is gone or isn't looked up.
+/// Whether a retry can get this refusal even though an earlier attempt was applied. Normally the
+/// retry would get that attempt's stored reply. With these refusals, the stored reply is gone or is
+/// never looked up.
 fn forgotten(refusal: &Refusal) -> bool {
     matches!(
         refusal,

@@ -1,5 +1,5 @@
-//! Keeps history within its size limit. The leader compacts the oldest changes, as an operator
-//! could, so that old versions don't fill the members' memory.
+//! Keeps history within its size limit. So that old versions don't fill the members' memory, the
+//! leader compacts the oldest revisions, with the same command that an operator would use.
 
 use std::sync::Arc;
 
@@ -8,15 +8,16 @@ use ringfence_core::{Caller, Command, Request, query::Excess};
 use super::{dispatch::submit, group::Origin, inner::Inner};
 
 /// The number of revisions that one compaction removes. Compacting them takes each member about
-/// half a millisecond, during which it applies nothing else.
+/// half a millisecond, during which the member applies nothing else.
 const REVISIONS_PER_STEP: usize = 512;
 
-/// Compacts step by step, until the history is within its size limit. After a failure, the next
-/// call continues.
+/// Compacts step by step, until the history is within its size limit. Returns early on a failure;
+/// the next call picks up the remaining work.
 pub(super) async fn shorten(inner: &Arc<Inner>) {
     let excess = Excess { bytes_max: inner.history_bytes_max, revisions_max: REVISIONS_PER_STEP };
     while let Ok(Some(revision)) = inner.replica.read(&excess) {
-        // Queue the compaction like any other write, so that it can share their log entry.
+        // Queue the compaction like any other write, so that it can share a log entry with other
+        // writes.
         let rules = inner.replica.rules().rules;
         let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
         let compaction = Request { by, ..Command::Compact { revision }.into() };

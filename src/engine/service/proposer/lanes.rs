@@ -16,10 +16,10 @@ pub const RUNNERS_MAX: usize = 4;
 /// The purpose of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
-    /// Renewals, attachments and closings of sessions.
+    /// Commands that renew, attach or close a session.
     Lease,
-    /// Claims of locks and elections, and all operations on them. They share a lane so that a
-    /// release can't overtake its claim.
+    /// Commands that create, change or release a claim on a lock or election. They share a lane so
+    /// that a release can't overtake the claim that it releases.
     Claim,
     /// Key writes, and the opening of sessions. Opening isn't urgent, because no lock depends on
     /// the session yet.
@@ -43,8 +43,8 @@ impl Kind {
             | Command::ForceRelease { .. }
             | Command::SetPermits { .. }
             | Command::Proclaim { .. } => Self::Claim,
-            // These transactions are lock operations: etcd's clients join a lock's queue with one,
-            // and Redis' clients extend a lock's expiry with one.
+            // These transactions are really lock operations: etcd's clients use a transaction to
+            // join a lock's queue, and Redis' clients use one to extend a lock's expiry.
             Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
             Command::Txn(_)
             | Command::Tree(_)
@@ -57,9 +57,10 @@ impl Kind {
         }
     }
 
-    /// The size limit of this lane's queue on one member. The request limit allows more than ten
-    /// thousand clients one write each; beyond that, clients should retry later. The byte limit
-    /// keeps large values from filling the memory; claims and renewals are small.
+    /// The size limit of this lane's queue on one member. The request limit lets more than ten
+    /// thousand clients queue one write each; further clients must retry later. The byte limit
+    /// keeps large values from filling the memory. It is lower for claims and renewals, which are
+    /// small.
     pub(super) fn budget(self) -> Size {
         let bytes = match self {
             Self::Lease | Self::Claim => 16 << 20,
@@ -89,8 +90,8 @@ impl Lane {
         Self { queue: Queue::new(budget), runners: Mutex::default() }
     }
 
-    /// Counts one more runner if there is work for it. Returns whether the caller must start that
-    /// runner.
+    /// Registers an additional runner if there is work for one. Returns whether the caller must
+    /// start that runner.
     pub fn begin_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let wanted = self.wants_runner(*runners);
@@ -98,8 +99,9 @@ impl Lane {
         wanted
     }
 
-    /// Removes the calling runner unless there is work for it, and returns whether it must end. The
-    /// check holds the lock, so a new write is either seen here or starts its own runner.
+    /// Unregisters the calling runner unless there is work for it. Returns whether the runner must
+    /// exit. The check runs under the `runners` lock, so a new write is either seen by the check or
+    /// starts a runner of its own.
     pub fn end_runner(&self) -> bool {
         let mut runners = self.runners.lock();
         let ends = !self.wants_runner(*runners - 1);
@@ -107,15 +109,15 @@ impl Lane {
         ends
     }
 
-    /// Removes a runner that is stuck waiting for a former leader, so that a new runner can take
-    /// over the queue.
+    /// Unregisters a runner that is stuck waiting for a former leader, so that a new runner can
+    /// take over the queue.
     pub fn leave_runner(&self) {
         *self.runners.lock() -= 1;
     }
 
     /// Whether there is work for one more runner besides `others`. Writes that arrive while an
     /// entry is in flight normally wait and are sent together, since each entry costs a sync on
-    /// every member. They get their own runner only if they fill a whole entry.
+    /// every member. Those writes get their own runner only if they fill a whole entry.
     fn wants_runner(&self, others: usize) -> bool {
         match others {
             0 => !self.queue.is_empty(),

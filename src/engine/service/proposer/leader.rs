@@ -14,14 +14,15 @@ use super::{
 };
 
 /// While sessions exist, the leader advances the state's clock at least this often, even without
-/// writes. A new leader starts from the clock in the log, so this bounds the time that a leader
-/// change adds to a dead client's lease.
+/// writes. A new leader resumes from the last timestamp in the log, so the time since that
+/// timestamp is lost. This interval bounds the loss, and thus how much a leader change extends a
+/// dead client's lease.
 const TICK_MS_MAX: u64 = 1000;
 /// The longest time between two checks for expired sessions. It is half of the shortest TTL, so the
-/// leader sees a new session before it is due.
+/// leader sees a new session before that session can expire.
 const POLL_MS_MAX: u64 = 250;
-/// The longest time between two checks while any key has an expiry time, which may be much shorter
-/// than a session's TTL.
+/// The longest time between two checks for expiries while any key has an expiry time. A key's
+/// lifetime may be much shorter than a session's TTL.
 const POLL_MS_MAX_WITH_ENDS: u64 = 25;
 /// The pause after a failure, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(50);
@@ -61,8 +62,9 @@ async fn lead(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, seen: Leadership, a
     }
 }
 
-/// Waits until this node has applied all earlier entries, and starts the clock from there. `again`
-/// is true if this node has led in this term before, and lost its quorum in between.
+/// Waits until this node has applied all earlier entries, and then starts the leader's clock at the
+/// state's time. `again` is true if this node is resuming leadership in the same term, after it had
+/// lost its quorum.
 async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: bool) -> Arc<Clock> {
     #[cfg(madsim)]
     if again {
@@ -72,7 +74,7 @@ async fn take_over(inner: &Inner, node: &Arc<dyn Consensus>, term: u64, again: b
     let again = again && !ringfence_probes::plant!(ClockSetBack);
     loop {
         // Entries that this node proposed while it had no quorum may commit only now, and advance
-        // the state's clock. Wait for them by committing an empty entry after them.
+        // the state's clock. To wait for those entries, commit an empty entry behind them.
         if again && let Err(error) = node.propose(Entry { wall_ms: wall_ms(), ..Entry::default() }).await {
             tracing::debug!(term, %error, "not yet confirmed as leader again");
             sleep(BACK_OFF).await;
@@ -104,7 +106,7 @@ fn carried_over(inner: &Inner, state_ms: u64) -> u64 {
     if ringfence_probes::plant!(LeaseNotCarriedOver) { 0 } else { state_ms }
 }
 
-/// Reads the clock regularly, to detect pauses of this process. Never ends.
+/// Reads the clock regularly, to detect pauses of this process. Never returns.
 async fn pulse(clock: &Clock) {
     let mut paused = clock.paused();
     loop {

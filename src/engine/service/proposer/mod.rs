@@ -1,13 +1,18 @@
-//! The write path: from a call on any member to the leader's log, and the reply back.
+//! The write path. It carries a write from any member to the leader's log, and brings the reply
+//! back.
 //!
-//! [`Proposer`] accepts writes. They wait in a [`queue`], one for each of the [`lanes`], where
-//! users take [`turns`]. [`dispatch`] sends them in batches: a leader stamps them with the
-//! [`clock`], and a follower forwards them. The leader refuses writes that exceed the [`quota`].
-//! The [`leader`] also runs background tasks, and [`renewals`] are batched before they are queued.
-//! [`ringfence_consensus`] is the interface to raft.
+//! [`Proposer`] accepts writes and sorts them by kind into [`lanes`]. Each lane has a [`queue`], in
+//! which users take [`turns`]. [`dispatch`] sends the queued writes in batches: a leader stamps
+//! each batch with the [`clock`], and a follower forwards it to the leader. The leader refuses
+//! writes that exceed the [`quota`]. [`renewals`] batches session renewals before they are queued,
+//! and [`leader`] runs the leader's background tasks. [`ringfence_consensus`] is the interface to
+//! raft.
 //!
-//! Invariants: a write is resent only if it certainly wasn't applied or if it is idempotent; each
-//! call gets exactly one answer; nothing is stamped before the leader has started its term's clock.
+//! Invariants:
+//!
+//! - A write is resent only if it certainly wasn't applied, or if it is idempotent.
+//! - Each call gets exactly one answer.
+//! - No batch is stamped before the leader has started the clock for its term.
 
 mod acknowledged;
 mod clock;
@@ -66,9 +71,9 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Creates a proposer without a node: writes fail with [`WriteError::NoLeader`] until
-    /// [`Proposer::start`]. As the leader it compacts history beyond `history_bytes_max`, and keeps
-    /// the state within `bound`.
+    /// Creates a proposer that has no consensus node yet: writes fail with [`WriteError::NoLeader`]
+    /// until [`Proposer::start`] is called. While this member leads, the proposer compacts history
+    /// that exceeds `history_bytes_max`, and keeps the state within `bound`.
     pub fn new(replica: Arc<Replica>, stopping: Stopping, history_bytes_max: u64, bound: StateBound) -> Self {
         Self {
             inner: Arc::new(Inner {
@@ -89,21 +94,22 @@ impl Proposer {
         }
     }
 
-    /// Starts the background tasks, which run until the server stops. Call it once, within the
-    /// runtime.
+    /// Starts the background tasks, which run until the server stops. Call this once, inside a
+    /// tokio runtime.
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(node.clone());
         tokio::spawn(leader::run(self.inner.clone(), node));
         tokio::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
     }
 
-    /// Logs writes and reads that take longer than this. 0 turns that off.
+    /// Makes the server log writes and reads that take longer than `limit_ms`. A limit of 0 turns
+    /// the logging off.
     #[cfg(not(madsim))]
     pub fn log_slower_than_ms(&self, limit_ms: u64) {
         self.inner.slow.set_limit_ms(limit_ms);
     }
 
-    /// The slow-request log, for the reader.
+    /// Returns the slow-request log, which the reader shares.
     #[cfg(not(madsim))]
     pub(crate) fn slow_log(&self) -> Arc<SlowLog> {
         self.inner.slow.clone()
@@ -114,24 +120,24 @@ impl Proposer {
         self.opening.get_or_init(Stopping::new).clone()
     }
 
-    /// The writes that this member has acknowledged, for the reader.
+    /// Returns the record of writes that this member has acknowledged, which the reader shares.
     pub(crate) fn acknowledged(&self) -> Arc<Acknowledged> {
         self.inner.acknowledged.clone()
     }
 
-    /// The consensus slot, for the reader.
+    /// Returns the consensus slot, which the reader shares.
     pub fn consensus(&self) -> ConsensusSlot {
         self.inner.consensus.clone()
     }
 
     /// Proposes these requests in order in one entry, and waits until the leader has applied them.
-    /// Returns one reply for each.
+    /// Returns one reply for each request.
     ///
-    /// It waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum. Dropping the
-    /// future doesn't cancel the requests.
+    /// The call waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum.
+    /// Dropping the future doesn't cancel the requests.
     ///
     /// # Errors
-    /// See [`WriteError`], which says whether they may have been applied.
+    /// See [`WriteError`], which says whether the requests may have been applied.
     pub async fn propose(&self, requests: Vec<Request>) -> Result<Replies, WriteError> {
         submit(&self.inner, requests, Origin::ANONYMOUS, Vec::new()).await
     }
@@ -145,8 +151,8 @@ impl Proposer {
         replies.pop().ok_or(WriteError::Unknown)
     }
 
-    /// Proposes requests like [`Proposer::propose`], but in this user's line of the queue, so that
-    /// users take turns.
+    /// Proposes requests like [`Proposer::propose`], but queues them in this user's own sub-queue,
+    /// so that users take turns.
     pub(crate) async fn propose_for(
         &self,
         user: &str,
@@ -177,11 +183,12 @@ impl Proposer {
     }
 
     /// Renews these sessions, in a batch with other renewals. `rules` is the revision of the access
-    /// rules that allowed it, or 0 without rules. Cancel safe, but the renewal may still be
-    /// applied.
+    /// rules that allowed the renewal, or 0 if there are no rules. Cancel safe, but a cancelled
+    /// renewal may still be applied.
     ///
     /// # Errors
-    /// See [`WriteError`]. After [`WriteError::Unknown`] the sessions' state is unknown: retry.
+    /// See [`WriteError`]. After [`WriteError::Unknown`] the sessions may or may not have been
+    /// renewed, so retry.
     pub async fn renew(&self, ids: Vec<SessionId>, rules: u64) -> Result<Result<Renewed, Refusal>, WriteError> {
         if self.inner.stopping.is_stopping() {
             return Err(WriteError::Stopping);

@@ -2,7 +2,7 @@
 //!
 //! A *group* holds the requests of one call, which stay together, in their order. Each user's
 //! groups are sent in order, and users [take turns](super::turns). A group that certainly wasn't
-//! applied goes back to the front.
+//! applied goes back to the front of the queue.
 
 use parking_lot::Mutex;
 use ringfence_replica::BatchDelay;
@@ -18,7 +18,7 @@ use super::{
 };
 
 /// Maximum number of requests in one entry. Larger entries are barely cheaper per request, and
-/// urgent writes wait behind the entries in flight.
+/// would make urgent writes wait longer behind the entries in flight.
 pub const ENTRY_REQUESTS_MAX: usize = 128;
 /// Maximum bytes in one entry, unless a single group is larger. Sending this much takes a few
 /// milliseconds at 1 Gbit/s, far below the election timeout.
@@ -46,9 +46,10 @@ impl Queue {
         Self { budget, waiting: Mutex::default(), assembled: Notify::new() }
     }
 
-    /// Appends a group to its origin's line. If the queue is full, returns the groups to refuse:
-    /// either this group, or the newest groups of the user with the most queued writes. Forwarded
-    /// groups are always accepted, since each member has only a few batches in flight.
+    /// Appends a group to its origin's sub-queue. If the queue is full, returns the groups that the
+    /// caller must refuse: either this group, or the newest groups of the user with the most queued
+    /// writes. Forwarded groups are always accepted, since each member has only a few batches in
+    /// flight.
     #[must_use = "their callers must get an answer"]
     pub fn push(&self, group: Group) -> Vec<Group> {
         let mut waiting = self.waiting.lock();
@@ -71,14 +72,15 @@ impl Queue {
         refused
     }
 
-    /// Puts groups that certainly weren't applied back at the front, in their order.
+    /// Puts groups that certainly weren't applied back at the front of the queue, in their original
+    /// order.
     pub fn put_back(&self, groups: Vec<Group>) {
         let mut waiting = self.waiting.lock();
         groups.into_iter().rev().for_each(|group| waiting.turns.push_front(group));
     }
 
-    /// Records that this many requests are about to be answered, and how many callers that
-    /// unblocks.
+    /// Records that `requests` requests are about to be answered, and that their answers unblock
+    /// `unblocked` callers.
     pub fn answered(&self, requests: usize, unblocked: usize) {
         let mut waiting = self.waiting.lock();
         let others = waiting.turns.size().requests;
@@ -101,11 +103,12 @@ impl Queue {
                 waiting.wanted = Some(wanted);
                 until - now
             };
-            // A wake-up doesn't prove that the batch is complete: another runner may have sent it,
-            // or the notification may be left over from an earlier wait. So the loop checks again.
+            // A wake-up doesn't prove that the batch is complete: another runner may have taken the
+            // queued writes, or the notification may be left over from an earlier wait. So the loop
+            // checks again.
             if timeout(left, self.assembled.notified()).await.is_err() {
-                // Yield once, so that requests which are already in socket buffers are queued
-                // before the count.
+                // Yield once, so that requests which are already in socket buffers get queued
+                // before the queue is counted.
                 yield_now().await;
                 let mut waiting = self.waiting.lock();
                 let there = waiting.turns.size().requests;
@@ -119,7 +122,7 @@ impl Queue {
         self.waiting.lock().turns.take(Size { requests: ENTRY_REQUESTS_MAX, bytes: ENTRY_BYTES_MAX })
     }
 
-    /// Takes out the groups that match, in the order of each line.
+    /// Removes and returns the groups that match. Each user's groups stay in order.
     pub fn take_where(&self, matches: impl Fn(&Group) -> bool) -> Vec<Group> {
         let mut waiting = self.waiting.lock();
         if waiting.turns.iter().any(&matches) { waiting.turns.take_where(matches) } else { Vec::new() }

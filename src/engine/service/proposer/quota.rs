@@ -1,10 +1,11 @@
 //! Keeps the state within its [bound](StateBound). The leader refuses requests that would exceed
-//! it, before they enter the log.
+//! the bound, before they enter the log.
 //!
 //! Near the bound the leader applies each request to a clone of the state, to measure its exact
-//! growth. Overwriting a value of the same size adds nothing, and neither does a failed comparison
-//! or a retry. Requests in flight count until they are applied, so that concurrent writers can't
-//! exceed the bound together. Far from the bound nothing is measured.
+//! growth. Overwriting a value with one of the same size adds nothing, and neither does a failed
+//! comparison or a retry. The growth of a request in flight is reserved until the request is
+//! applied, so that concurrent writers can't exceed the bound together. Far from the bound nothing
+//! is measured.
 //!
 //! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions may
 //! exceed the bound by an eighth, so that coordination continues when another client has filled the
@@ -39,8 +40,8 @@ pub struct Quota {
     bound: StateBound,
     replica: Arc<Replica>,
     underway: Arc<Mutex<Underway>>,
-    /// A request was refused, and the state has stayed nearly full since. It keeps the warning from
-    /// being logged repeatedly.
+    /// Set when a request is refused, and cleared once the state is no longer nearly full. This
+    /// flag keeps the warning from being logged repeatedly.
     full: AtomicBool,
 }
 
@@ -54,7 +55,7 @@ struct Underway {
     ids: BTreeSet<Id>,
 }
 
-/// A batch's reservation in [`Underway`]. Dropping it releases the reservation.
+/// A batch's reservation in [`Underway`]. It is released when this guard is dropped.
 struct Reserved {
     underway: Arc<Mutex<Underway>>,
     bytes: u64,
@@ -71,7 +72,8 @@ impl Drop for Reserved {
     }
 }
 
-/// The requests of an entry, of which some may have been refused.
+/// The result of checking an entry's requests against the quota. Some requests may have been
+/// refused.
 #[derive(Default)]
 pub struct Admitted {
     /// The admitted requests, in order.
@@ -140,8 +142,8 @@ impl Quota {
         let mut admitted = Admitted::default();
         for (place, request) in requests.into_iter().enumerate() {
             let (after, growth) = tried(&state, &request);
-            // Always admit a retry of a request in flight: it adds nothing, and gets the first
-            // attempt's reply.
+            // Always admit a retry of a request in flight: the retry uses no more memory, because
+            // it only gets the first attempt's stored reply.
             let id = request.id.map(|id| (id.session, id.sequence));
             let is_known = id.is_some_and(|id| underway.ids.contains(&id));
             let limit = growth.limit(&request.command, bound.bytes);
@@ -190,7 +192,7 @@ impl Growth {
         self.bytes == 0 || self.keys.is_lt()
     }
 
-    /// Maximum size of the state after this command.
+    /// Returns the size up to which this command may grow the state.
     fn limit(&self, command: &Command, bound: u64) -> u64 {
         let is_key = self.keys.is_gt()
             && match command {
@@ -207,7 +209,7 @@ impl Growth {
     }
 }
 
-/// Applies a request to a clone of the state, and returns the clone and its growth.
+/// Applies a request to a clone of the state, and returns the clone and how much it grew.
 fn tried(state: &State, request: &Request) -> (State, Growth) {
     let memory = |state: &State| state.read(&Memory).unwrap_or_default();
     let mut after = state.clone();

@@ -1,4 +1,4 @@
-//! The writes that a leader accepts when its state is nearly full.
+//! Tests which writes a leader accepts when its state is nearly full.
 
 use bytes::Bytes;
 use futures::future::join_all;

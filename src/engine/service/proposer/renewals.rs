@@ -1,9 +1,9 @@
 //! Batches session renewals. A lone renewal is sent at once, and those that arrive while it is in
 //! flight form the next batch.
 //!
-//! With many sessions, renewals are collected for longer: up to a tenth of the smallest TTL. So
-//! with few clients a renewal takes at most two commits, and ten thousand clients cause at most two
-//! log entries a second.
+//! With few sessions, a renewal therefore waits for at most two commits: the batch in flight, and
+//! its own. With many sessions, renewals are collected for longer, in a *window* of up to a tenth
+//! of the smallest TTL. Ten thousand clients then cause at most two log entries a second.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -24,16 +24,16 @@ const WINDOW_MS_MIN: u64 = 20;
 /// The maximum batching window. At this length renewals cause so few entries that a longer window
 /// gains nothing.
 const WINDOW_MS_MAX: u64 = 500;
-/// With this many sessions, renewals are gathered for the whole window. Fewer sessions cause few
-/// entries anyway, and wait proportionally less.
+/// With this many sessions, renewals are gathered for the whole window. With fewer sessions the
+/// wait is proportionally shorter, because they cause few entries anyway.
 const SESSIONS_MANY: u64 = 1000;
-/// Maximum number of session ids in one request. That many fill a quarter of an entry, and take a
-/// few milliseconds to apply.
+/// Maximum number of session ids in one request. That many ids fill a quarter of an entry, and take
+/// a few milliseconds to apply.
 const IDS_PER_REQUEST_MAX: usize = if limits::RENEWALS_MAX < 32_768 { limits::RENEWALS_MAX } else { 32_768 };
 /// Maximum number of queued ids: one for each possible session.
 const WAITING_IDS_MAX: usize = limits::SESSIONS_MAX;
 /// Maximum number of batches in flight. Batches overlap when one takes longer than the window, for
-/// example without a leader. Further renewals then wait in the queue.
+/// example while there is no leader. At this limit, further renewals wait in the queue.
 const UNDER_WAY_MAX: usize = 4;
 
 /// The result of a renewal, for each requested session in order: its TTL in milliseconds, or `None`
@@ -111,7 +111,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         tokio::select! {
             biased;
             () = inner.stopping.wait() => break,
-            // Don't wait longer than the window for a slow batch.
+            // If the batch in flight is slow, wait for it no longer than the batching window.
             _ = timeout(most, others) => {}
         }
         let Ok(slot) = slots.clone().acquire_owned().await else {
@@ -129,12 +129,12 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
     drop(renewals.take());
 }
 
-/// The batching delays for renewals that closely follow others.
+/// How long to delay a batch of renewals that closely follows the previous batch.
 struct Waits {
-    /// The time to wait for more renewals.
+    /// The shortest wait, which lets more renewals join the batch.
     least: Duration,
-    /// The longest total wait. `docs/guarantees.md` counts it as the renewal window in its bound on
-    /// leases.
+    /// The longest total wait. `docs/guarantees.md` calls this the renewal window, and includes it
+    /// in the bound on a lease's length.
     most: Duration,
 }
 
@@ -152,8 +152,9 @@ async fn renew(inner: &Arc<Inner>, pending: Vec<Renewal>) {
     let mut ids: Vec<SessionId> = pending.iter().flat_map(|pending| pending.ids.iter().copied()).collect();
     ids.sort_unstable();
     ids.dedup();
-    // The batch carries the oldest revision of the access rules. If that revision is still current,
-    // every caller was checked against the current rules.
+    // Each renewal was checked against some revision of the access rules, and the batch carries the
+    // oldest of these. If that revision is still current, every caller was checked against the
+    // current rules.
     let rules = pending.iter().map(|pending| pending.rules).min().unwrap_or_default();
     let by = (rules > 0).then(|| Caller { rules, ..Caller::default() });
     let requests = ids

@@ -19,7 +19,7 @@ fn with_sessions(sessions: u64, permits: usize) -> FakeCluster {
     cluster
 }
 
-/// The sessions of each entry that renewed some.
+/// Returns the renewed session ids of each entry that contains renewals.
 fn renewed(cluster: &FakeCluster) -> Vec<Vec<u64>> {
     let entries = cluster.fake.entries.lock();
     let ids = |entry: &Entry| {

@@ -1,20 +1,21 @@
-//! Users take turns within a lane, so that one user's write doesn't wait behind thousands of
-//! another's.
+//! Users take turns within a lane, so that one user's write doesn't wait behind thousands of writes
+//! from another user.
 //!
-//! Each user has a line, in which groups keep their order. Anonymous callers share one line.
+//! Each user has a sub-queue, called a *line*, in which groups keep their order. Anonymous callers
+//! share one line.
 
 use std::collections::{BTreeMap, VecDeque, btree_map};
 
 use super::group::{Group, Origin, Size};
 
-/// A line is skipped if its next group doesn't fit into the entry. After this many skips the entry
-/// is sent as it is.
+/// When an entry is filled, a user is skipped if that user's next group doesn't fit. After this
+/// many skips, the entry is sent as it is.
 const PASSED_MAX: usize = 16;
 
 /// The groups that wait.
 #[derive(Default)]
 pub struct Turns {
-    /// The lines; none is empty.
+    /// The sub-queue ("line") of each origin. No line is empty.
     lines: BTreeMap<Origin, Line>,
     /// The origins that have a line, in round-robin order.
     order: VecDeque<Origin>,
@@ -40,12 +41,12 @@ impl Turns {
         self.size
     }
 
-    /// All groups, line by line.
+    /// Iterates over all groups, one user after another.
     pub fn iter(&self) -> impl Iterator<Item = &Group> {
         self.lines.values().flat_map(|line| &line.groups)
     }
 
-    /// Puts a group at the end of its line.
+    /// Puts a group at the end of its user's line.
     pub fn push_back(&mut self, group: Group) {
         self.line(&group).groups.push_back(group);
     }
@@ -75,8 +76,8 @@ impl Turns {
         line
     }
 
-    /// Takes groups up to the size `most`, one from each line in turn. Takes at least one if any is
-    /// queued.
+    /// Takes groups up to the size `most`, one from each line in turn. Takes at least one group
+    /// unless the queue is empty.
     pub fn take(&mut self, most: Size) -> Vec<Group> {
         let (mut taken, mut size) = (Vec::new(), Size::default());
         let mut passed = Vec::new();
@@ -105,7 +106,8 @@ impl Turns {
     }
 
     /// Frees space for `group` by evicting the newest group of the user with the most queued
-    /// writes. Returns `None` if that user would end up with less queued than `group`'s user.
+    /// writes. Evicts nothing, and returns `None`, if the evicted user would then have less in the
+    /// queue than the sender of `group`.
     pub fn evict_for(&mut self, group: &Group, budget: Size) -> Option<Group> {
         let own = self.lines.get(&group.origin).map_or(Size::default(), |line| line.size) + group.size();
         let principals = self.lines.iter_mut().filter(|(origin, _)| **origin != Origin::Members);
@@ -117,7 +119,7 @@ impl Turns {
         Some(last)
     }
 
-    /// Takes out the groups that match, line by line.
+    /// Removes and returns the groups that match, one user after another.
     pub fn take_where(&mut self, matches: impl Fn(&Group) -> bool) -> Vec<Group> {
         let mut out = Vec::new();
         for line in self.lines.values_mut() {

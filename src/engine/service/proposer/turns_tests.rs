@@ -1,4 +1,4 @@
-//! The order of users within a lane.
+//! Tests the order in which different users' writes leave a lane.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ async fn one_users_write_overtakes_thousands_of_another_users() {
     assert_eq!(named(&queue.push(group("bob", 1, "v"))), [("alice", 1)]);
     let first = queue.gather();
     assert_eq!((first.len(), named(&first)[1]), (ENTRY_REQUESTS_MAX, ("bob", 1)));
-    // A write that wasn't applied keeps its place.
+    // A write that wasn't applied goes back to the front of the queue, so it is in the next batch
+    // again.
     queue.put_back(first);
     assert_eq!(named(&queue.gather()).iter().filter(|(name, _)| *name == "bob").count(), 1);
 }
@@ -58,8 +59,8 @@ async fn a_full_lane_is_shared_and_stays_within_its_budget() {
     for name in ["alice", "bob"] {
         assert_eq!(named(&queue.push(group(name, 1, "v"))), [(name, 1)], "each has half");
     }
-    // Forwarded groups are always accepted: there are few, and their senders already count them as
-    // in flight.
+    // Forwarded groups are always accepted: there are few of them, and the members that forwarded
+    // them already count them as in flight.
     assert!(queue.push(group("", 3, "v")).is_empty());
     assert_eq!(queue.gather().len(), 13);
     assert!(queue.is_empty());

@@ -7,7 +7,7 @@ pub enum ReadError {
     /// No leader with a quorum was found in time.
     #[error("no leader with a majority was found in time")]
     NoLeader,
-    /// This node did not catch up in time, or can't while its disk stalls.
+    /// This node did not catch up in time, or can't catch up because its disk is stalled.
     #[error("this member has applied up to {applied}, and {wanted} was asked for")]
     Behind {
         /// The revision or log index that the read needed.

@@ -1,9 +1,10 @@
-//! Budgets for long reads: those that visit many keys or have large answers. They keep a client
-//! that reads everything from delaying renewals and writes, or taking unbounded memory.
+//! Budgets for long reads: those that visit many keys or have large answers. Without the budgets, a
+//! client that reads all keys could delay renewals and writes, or use unbounded memory.
 //!
 //! A read of many keys runs on a blocking thread. A large answer counts against the budget until
-//! its last byte is handed to the connection, or it is dropped; the protocol's crate ensures that.
-//! When a budget is used up, reads wait in a queue.
+//! its last byte is handed to the connection, or until the answer is dropped. Each protocol's crate
+//! is responsible for holding the permit that long. When a budget is used up, reads wait in a
+//! queue.
 
 use std::sync::Arc;
 
@@ -30,13 +31,14 @@ const LARGE_BYTES: usize = 64 << 10;
 const PAGE_BYTES: usize = 4 << 20;
 /// The budget for all answers of up to `PAGE_BYTES` together.
 const PAGES_BYTES_MAX: usize = 64 << 20;
-/// The budget for all answers above `PAGE_BYTES` together. It fits one list of a large Kubernetes
-/// cluster. An even larger answer takes the whole budget.
+/// The budget for all answers above `PAGE_BYTES` together. It is enough for one list response in a
+/// large Kubernetes cluster. An even larger answer takes the whole budget.
 const LISTS_BYTES_MAX: usize = 256 << 20;
-/// Maximum number of lists streamed page by page at once. Each keeps one page in memory, and may
-/// take minutes.
+/// Maximum number of lists streamed page by page at once. Each such list keeps one page in memory,
+/// and may take minutes.
 const LISTS_BY_PAGES_MAX: usize = 32;
-/// On a small machine, the budget for larger answers is its memory divided by this.
+/// On a small machine, the budget for answers above `PAGE_BYTES` is the machine's memory divided by
+/// this number.
 const LISTS_PART_OF_MEMORY: u64 = 8;
 
 /// The budgets of long reads. Clones share them.
@@ -52,7 +54,7 @@ pub struct LongReads {
 /// What an answer needs from the memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Size {
-    /// The size in bytes of an answer that is built at once.
+    /// The size in bytes of an answer that is built in one piece.
     Bytes(usize),
     /// The answer is built page by page, as its client consumes it.
     ByPages,
@@ -71,7 +73,7 @@ impl Budget {
     }
 }
 
-/// A large answer's share of the budget, until the last clone is dropped.
+/// A large answer's share of the budget. The share is released when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct AnswerPermit {
     _bytes: Arc<OwnedSemaphorePermit>,
@@ -135,7 +137,8 @@ impl LongReads {
     /// Reserves budget for an answer of this size. `None` for a small answer, which isn't counted.
     ///
     /// # Errors
-    /// [`ReadError::Overloaded`] if too little budget is left, or other reads wait for it.
+    /// [`ReadError::Overloaded`] if too little budget is left, or other reads are already waiting
+    /// for budget.
     pub fn hold(&self, bytes: usize) -> Result<Option<AnswerPermit>, ReadError> {
         self.try_hold(Size::Bytes(bytes))
     }

@@ -1,12 +1,12 @@
 //! Waits until the applied state is fresh enough for a read.
 //!
 //! A linearizable read needs a read index, which covers every write acknowledged before the read
-//! arrived. The leader returns it once a quorum has confirmed its leadership, and the read
-//! continues when this node has applied that index.
+//! arrived. The leader returns the read index once a quorum has confirmed that it still leads, and
+//! the read continues when this node has applied that index.
 //!
-//! A *round* is one request for a read index. Reads that arrive during a round share the next one,
-//! so many readers need only a few rounds. If most of the clients just answered read again at once,
-//! the next round waits for them ([`ringfence_replica::BatchDelay`]).
+//! A *round* is one request for a read index. Reads that arrive during a round share the next
+//! round, so many readers need only a few rounds. If most clients read again as soon as they are
+//! answered, the next round briefly waits for their reads ([`ringfence_replica::BatchDelay`]).
 
 mod errors;
 mod long;
@@ -38,11 +38,12 @@ pub use self::{
 
 /// The total time that a read waits for a leader, a quorum, and this node to catch up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// Maximum number of concurrent rounds (requests for a read index). With only one, a read would
-/// often wait for the running round and then for its own.
+/// Maximum number of concurrent rounds (requests for a read index). With a limit of one, a read
+/// would often have to wait for the running round to finish before its own round could start.
 const ROUNDS_MAX: usize = 4;
-/// How long a round waits for the clients that were just answered to read again. They need that
-/// long because each has its own connection, and the machine may be busy serving them.
+/// How long a round waits for the next reads from clients that were just answered. Those reads take
+/// a while to arrive, because each client has its own connection, and the machine may be busy
+/// serving them all.
 const ROUND_DELAY: Duration = Duration::from_millis(3);
 /// The pause after a failed attempt, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
@@ -59,7 +60,7 @@ struct Inner {
     consensus: ConsensusSlot,
     acknowledged: Arc<Acknowledged>,
     rounds: Mutex<Rounds>,
-    /// Signals that the delayed round has as many reads as it waits for.
+    /// Notified when the delayed round has collected all the reads that it is waiting for.
     assembled: Notify,
     long: LongReads,
     #[cfg(not(madsim))]
@@ -166,7 +167,7 @@ impl Reader {
     }
 
     /// Waits for [`Reader::own_writes`], and then until the hub has published those writes. Watches
-    /// need this, because the hub learns of an entry just after readers do.
+    /// need this, because the hub learns of an entry slightly later than readers can see it.
     pub async fn own_writes_published(&self) {
         self.own_writes().await;
         if self.inner.acknowledged.is_used() {
@@ -281,8 +282,8 @@ async fn run(inner: Arc<Inner>) {
 }
 
 impl Rounds {
-    /// Takes the reads for the next round. Returns `None` if no reads wait, or another task will
-    /// serve them.
+    /// Takes the reads for the next round. Returns `None` if no reads are waiting, or if another
+    /// task will serve the waiting reads.
     fn next(&mut self) -> Option<Vec<oneshot::Sender<Result<u64, ReadError>>>> {
         let others_do = self.running > 1 && self.wanted.is_some();
         self.waiting.retain(|answer| !answer.is_closed());
@@ -299,8 +300,8 @@ impl Rounds {
     fn ended(&mut self, answered: usize) {
         self.in_rounds -= answered;
         match self.wanted {
-            // Another round is being delayed. Restart its delay, so that the clients just answered
-            // have time to join it.
+            // Another round is being delayed. Restart its delay, so that the clients that this
+            // round has answered have time to join the delayed round.
             Some(_) => self.delay.restart(Instant::now()),
             None => self.delay.answered(answered, answered, self.waiting.len() + self.in_rounds, Instant::now()),
         }
@@ -308,7 +309,7 @@ impl Rounds {
 }
 
 impl Inner {
-    /// Waits for the clients that were just answered to read again, if that pays off; see
+    /// Waits for the next reads from clients that were just answered, if that pays off; see
     /// [`BatchDelay`]. Only one round waits at a time.
     async fn assemble(&self) {
         let mut first = true;
@@ -335,7 +336,7 @@ impl Inner {
     }
 }
 
-/// Asks the leader for a read index, and retries until it answers or the time is up.
+/// Asks the leader for a read index, and retries until the leader answers or the time is up.
 async fn round(inner: &Inner) -> Result<u64, ReadError> {
     let give_up = Instant::now() + PATIENCE;
     loop {
@@ -385,10 +386,10 @@ async fn ask(node: &Arc<dyn Consensus>, left: Duration) -> Option<Result<u64, Re
     }
 }
 
-/// Checks that this member still reaches a leader with a quorum. Without it, watches and waiters on
-/// a member that is cut off would wait for ever.
+/// Checks that this member still reaches a leader with a quorum. Without this check, watches and
+/// waiters on a member that is cut off would wait for ever.
 ///
-/// The check runs only while a stream or a wait is listening for its result.
+/// The check runs only while a stream or a lock waiter is listening for its result.
 #[derive(Clone)]
 pub struct QuorumContact {
     reader: Reader,
@@ -403,8 +404,9 @@ struct Listeners {
 
 /// The time between two checks while the member isn't known to be cut off.
 const CONTACT_CHECK_EVERY: Duration = Duration::from_secs(2);
-/// The delay before the check when the member is known to be cut off. It lets streams survive a
-/// shorter interruption, and keeps clients that reopen them at once from spinning.
+/// The delay before the check when the member is known to be cut off. The delay lets streams
+/// survive a brief interruption. It also prevents a busy loop when a client reopens a failed stream
+/// at once.
 const CUT_OFF_GRACE: Duration = Duration::from_millis(500);
 
 impl QuorumContact {

@@ -1,8 +1,8 @@
 //! Unary calls over a link. The caller sends `LinkAsk` frames, and the member answers with
 //! `LinkReply` frames in any order.
 //!
-//! Links carry the three frequent calls: heartbeats, of which the leader needs a round for each
-//! linearizable read, and the read index requests and writes that followers forward to the leader.
+//! Links carry the three frequent calls: heartbeats, read index requests and forwarded writes.
+//! Heartbeats are frequent because the leader needs a round of them to confirm a linearizable read.
 
 use std::{
     collections::HashMap,
@@ -28,7 +28,8 @@ use tonic::{Request, Response, Status, transport::Channel};
 use super::{Frames, frames, status};
 use crate::runtime::Runtime;
 
-/// Maximum number of open calls on a link. At the limit, callers wait and the member stops reading.
+/// Maximum number of open calls on a link. At the limit, callers wait and the called member stops
+/// reading from the link.
 pub const OPEN_MAX: usize = 1024;
 
 /// How long to wait before offering a link again to a member that didn't support links.
@@ -50,7 +51,8 @@ struct Inner {
     tried: Mutex<Option<(Instant, Dialling)>>,
 }
 
-/// The sender for calls, or `None` if the member doesn't support links.
+/// The result of dialling: the channel that queues calls on the link, or `None` if the member
+/// doesn't support links.
 type Dialled = Result<Option<mpsc::Sender<Open>>, Status>;
 type Dialling = Shared<BoxFuture<'static, Dialled>>;
 
@@ -78,8 +80,8 @@ impl CallLink {
         dialling.await
     }
 
-    /// Connects in a separate task, because a heartbeat's caller may give up long before the link
-    /// is ready.
+    /// Connects in a separate task, so that the attempt survives its caller. The sender of a
+    /// heartbeat may give up long before the link is ready.
     fn dial(&self) -> Dialling {
         let inner = self.inner.clone();
         let dialled = tokio::spawn(async move {
@@ -99,7 +101,8 @@ impl CallLink {
         dialled.map(ended).boxed().shared()
     }
 
-    /// Makes the call, or returns it unsent if the member doesn't support links.
+    /// Makes the call. If the member doesn't support links, gives the unsent request back as the
+    /// outer `Err`.
     async fn ask(&self, ask: Ask) -> Result<Result<Reply, Status>, Ask> {
         let calling = match self.opened().await {
             Ok(Some(calling)) => calling,
@@ -124,7 +127,7 @@ pub struct CallClient {
     pub client: PeerClient<Channel>,
 }
 
-/// Defines a peer service method that uses the link, or else gRPC.
+/// Defines a method that calls the peer service over the link, and falls back to gRPC.
 macro_rules! on_links {
     ($(#[$doc:meta])* $method:ident, $kind:ident, $request:ty, $answer:ty) => {
         $(#[$doc])*
@@ -155,7 +158,8 @@ impl CallClient {
     );
 }
 
-/// The caller's end of a link. It ends when the connection does, or the last sender is dropped.
+/// The calling side of a link. It runs until the connection closes, or the last sender for `calls`
+/// is dropped.
 struct CallerEnd {
     wire: Framed<Box<dyn Wire>, Frames<pb::LinkAsk, pb::LinkReply>>,
     calls: mpsc::Receiver<Open>,
@@ -178,7 +182,7 @@ impl CallerEnd {
 }
 
 impl CallerEnd {
-    /// Delivers replies and sends queued calls. Ready when the link ends.
+    /// Delivers replies and sends queued calls. Returns `Ready` when the link closes.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         while let Poll::Ready(reply) = self.wire.poll_next_unpin(context) {
             match reply {
@@ -239,7 +243,7 @@ struct ResponderEnd<W, F> {
 }
 
 impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> ResponderEnd<W, F> {
-    /// Reads calls and sends their replies. Ready when the link ends.
+    /// Reads calls and sends their replies. Returns `Ready` when the link closes.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         loop {
             // Send as many finished replies as the connection accepts.

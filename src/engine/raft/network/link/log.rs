@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::{frames, status};
 
-/// Sends the requests and returns the answers. They end with the first error.
+/// Sends the requests and returns the stream of answers, which ends after the first error.
 pub fn carry<W: Wire>(
     wire: W,
     messages: impl Stream<Item = pb::AppendRequest> + Send + Unpin,

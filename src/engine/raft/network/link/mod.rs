@@ -1,8 +1,9 @@
 //! Links are a lightweight framed transport between members; see [`ringfence_link`].
 //!
-//! With a single client that waits for each write, gRPC costs as much CPU as consensus itself.
-//! [`log`] carries the replication stream, and [`asks`] carries the frequent calls. All other calls
-//! use gRPC, as does all traffic with older members that don't support links.
+//! Links exist because gRPC costs as much CPU as consensus itself when a single client sends one
+//! write at a time. [`log`] carries the replication stream, and [`asks`] carries the frequent
+//! calls. All other calls use gRPC, as does all traffic with older members that don't support
+//! links.
 
 pub mod asks;
 pub mod log;

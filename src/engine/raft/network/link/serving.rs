@@ -17,8 +17,8 @@ use crate::{
     runtime::Runtime,
 };
 
-/// Serves the incoming connections that are links, and returns the others for the gRPC server.
-/// Dropping the returned stream closes the links.
+/// Serves the incoming connections that are links, and returns the other connections for the gRPC
+/// server. Dropping the returned stream closes the links.
 pub fn beside_http(
     incoming: impl Stream<Item = io::Result<Connection>>,
     service: Arc<PeerService>,
@@ -54,7 +54,8 @@ async fn serve(mut connection: Connection, service: Arc<PeerService>) {
 async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
     let (reading, writing) = tokio::io::split(wire);
     let requests = FramedRead::new(reading, frames::<pb::LinkAnswer, pb::AppendRequest>());
-    // End the request stream together with the answers: openraft runs them in two tasks.
+    // End the stream of requests when the stream of answers is dropped. This must be explicit,
+    // because openraft drives the two streams in separate tasks.
     let (_answering, given_up) = oneshot::channel();
     let answers = service.answers_to(until(given_up, requests)).map(|answer| {
         use pb::link_answer::Answer;

@@ -64,7 +64,7 @@ fn read(number: u64) -> pb::ReadIndexRequest {
     pb::ReadIndexRequest { sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, instance: 0 }) }
 }
 
-/// The called member's end of a link for calls.
+/// The side of a call link that receives the calls.
 type Called = Framed<TcpStream, Frames<pb::LinkReply, pb::LinkAsk>>;
 
 async fn taken(listener: &TcpListener) -> Called {
@@ -86,7 +86,8 @@ fn plain(address: &str) -> Port {
     Port { address: address.to_owned(), tls: None, connect_timeout, answer_timeout, silence_max: Some(SILENCE_MAX) }
 }
 
-/// A member's port, and a client for it. The port doesn't serve gRPC.
+/// Returns a listener that plays a member's port, and a client for that port. The port doesn't
+/// serve gRPC.
 async fn port() -> (TcpListener, asks::CallClient) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
