@@ -17,11 +17,11 @@ use crate::{
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
-/// Fetches the status of all members through this node. With `local`, fetches only the node's own
+/// Asks this node for the status of all members. If `local` is true, asks only for the node's own
 /// status.
 ///
 /// # Errors
-/// [`ClusterError::Rpc`] if the node doesn't answer in time, or refuses.
+/// [`ClusterError::Rpc`] if the node doesn't answer in time, or refuses the request.
 pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResponse, ClusterError> {
     let failed = |message: String| ClusterError::Rpc { id: node.id(), message };
     let endpoint = Endpoint::from_shared(node.endpoint())
@@ -44,7 +44,7 @@ pub(crate) async fn status(node: &Node, local: bool) -> Result<ClusterStatusResp
 }
 
 /// Builds the TLS connector for a node that has TLS. The client's certificate is in the same
-/// directory as the CA that the node's settings name.
+/// directory as the CA file given in the node's settings.
 fn connector(node: &Node) -> Result<Option<Connector>, ClusterError> {
     let file = |key: &str| node.settings().other.get(key).and_then(toml::Value::as_str).map(Path::new);
     if file(CLIENT_TLS_CERT).is_none() {

@@ -7,11 +7,12 @@ use crate::error::ClusterError;
 /// The environment variable that names the server's binary.
 pub const VARIABLE: &str = "RINGFENCED";
 
-/// Finds the program `name`: at the path in `variable` if that is set, otherwise beside the running
-/// program, or one directory above it, since cargo puts tests into a subdirectory.
+/// Finds the program `name`. If the environment variable `variable` is set, its value is the path.
+/// Otherwise searches the running program's directory and the parent of that directory, since cargo
+/// puts test binaries into a subdirectory.
 ///
 /// # Errors
-/// If it isn't found. The error lists the paths that were tried.
+/// If the program isn't found. The error lists the paths that were tried.
 pub fn find(name: &str, variable: &str) -> Result<PathBuf, ClusterError> {
     if let Some(path) = std::env::var_os(variable) {
         let path = PathBuf::from(path);

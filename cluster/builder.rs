@@ -22,13 +22,13 @@ pub const PEER_PORT_FIRST: u16 = 7611;
 pub const ZOOKEEPER_PORT_FIRST: u16 = 7621;
 /// The first Redis port of the local cluster.
 pub const REDIS_PORT_FIRST: u16 = 7641;
-/// Maximum number of nodes. With more, the port ranges above would overlap.
+/// Maximum number of nodes. With more, the ranges that start at the four ports above would overlap.
 pub const NODES_MAX: usize = 9;
 
 /// Where the nodes listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ports {
-    /// On free ports, reserved for as long as the cluster lives.
+    /// On free ports, which stay reserved until the cluster is dropped.
     Auto,
     /// On consecutive ports.
     From {
@@ -39,8 +39,8 @@ pub enum Ports {
     },
 }
 
-/// Describes a cluster of processes on this machine. By default it has three nodes on free ports,
-/// in a temporary directory, and dropping the cluster kills them.
+/// Describes a cluster of processes on this machine. By default the cluster has three nodes on free
+/// ports, and keeps its files in a temporary directory. Dropping the cluster kills the nodes.
 #[derive(Debug)]
 pub struct Builder {
     name: String,
@@ -93,7 +93,7 @@ impl Builder {
         self
     }
 
-    /// Sets the number of founding nodes.
+    /// Sets the number of nodes with which the cluster starts.
     #[must_use]
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
@@ -101,7 +101,7 @@ impl Builder {
     }
 
     /// Puts configuration, data and logs into this directory instead of a temporary one. The
-    /// cluster never deletes it.
+    /// cluster never deletes this directory.
     #[must_use]
     pub fn directory(mut self, directory: impl Into<PathBuf>) -> Self {
         self.directory = Some(directory.into());
@@ -115,8 +115,8 @@ impl Builder {
         self
     }
 
-    /// Uses these members and addresses instead of the loopback address, for nodes in their own
-    /// network namespaces.
+    /// Sets the members explicitly, so that they can have addresses other than loopback. Use it for
+    /// nodes that run in their own network namespaces.
     #[must_use]
     pub fn members(mut self, members: Vec<MemberSettings>) -> Self {
         self.members = members;
@@ -131,7 +131,7 @@ impl Builder {
         self
     }
 
-    /// Sets the server's binary, instead of the binary that [`binary::find`] finds.
+    /// Sets the path of the server's binary. By default, [`binary::find`] locates the binary.
     #[must_use]
     pub fn binary(mut self, binary: impl Into<PathBuf>) -> Self {
         self.binary = Some(binary.into());
@@ -184,7 +184,7 @@ impl Builder {
     /// Writes the nodes' configuration files, without starting the nodes.
     ///
     /// # Errors
-    /// If there is no server to start, there are no free ports, or a file can't be written.
+    /// If the server's binary isn't found, there are no free ports, or a file can't be written.
     pub fn build(self) -> Result<Cluster, ClusterError> {
         let binary = match self.binary {
             Some(path) => path,

@@ -1,8 +1,9 @@
 //! Makes test certificates for a CA, nodes and clients.
 //!
-//! They are PEM files in one directory: `ca.pem` and `ca.key`, `node1.pem` and `node1.key`, …,
-//! `client.pem` and `client.key`. An existing CA is reused, so generating the certificates again
-//! renews them. Use them only for tests: anyone who can read the directory can sign.
+//! The certificates and keys are PEM files in one directory: `ca.pem` and `ca.key`, `node1.pem` and
+//! `node1.key`, …, `client.pem` and `client.key`. If the directory already has a CA, that CA signs
+//! the new certificates, so you can renew certificates by generating them again. Use these files
+//! only for tests: anyone who can read the directory can sign with the CA's key.
 
 use std::{
     fs,
@@ -29,15 +30,15 @@ pub const LOCAL_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Certificates are backdated by this much, because clocks may differ.
 const BEFORE: Duration = Duration::from_secs(3600);
-/// A CA's lifetime, which is longer than that of the certificates it signs.
+/// A CA's lifetime in days. The CA outlives the certificates that it signs.
 const CA_DAYS: u32 = 3650;
 
 /// What a certificate is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
-    /// A node, which is both a server and a client of other nodes.
+    /// For a node, which acts as a server and also connects to other nodes as a client.
     Node,
-    /// Only a client.
+    /// For a client, which never acts as a server.
     Client,
 }
 
@@ -55,7 +56,7 @@ pub enum Validity {
 pub struct Certificate {
     /// The path of the certificate's PEM file.
     pub cert: PathBuf,
-    /// The path of the private key's PEM file, which only its owner can read.
+    /// The path of the private key's PEM file. Only the file's owner can read it.
     pub key: PathBuf,
 }
 
@@ -75,7 +76,7 @@ impl Authority {
     /// Opens the CA in this directory. Creates the CA and the directory if they are missing.
     ///
     /// # Errors
-    /// If a file can't be read or written, or holds no key.
+    /// If a file can't be read or written, or the key file contains no valid key.
     pub fn open(directory: &Path) -> Result<Self, ClusterError> {
         fs::create_dir_all(directory).map_err(|error| ClusterError::io("create", directory, error))?;
         let (cert, key) = (directory.join("ca.pem"), directory.join("ca.key"));
@@ -98,7 +99,7 @@ impl Authority {
     }
 
     /// Signs a certificate for these host names and addresses, and saves it as `name` in the CA's
-    /// directory. It replaces an existing certificate of that name.
+    /// directory. An existing certificate of that name is overwritten.
     ///
     /// # Errors
     /// If a file can't be written, or a host name is invalid.
@@ -136,7 +137,8 @@ impl Authority {
         of_name(&self.directory, name)
     }
 
-    /// Signs a certificate with these host names for each of `nodes` nodes, and one for a client.
+    /// Signs one certificate for each node from 1 to `nodes`, valid for the names in `hosts`. Also
+    /// signs one client certificate.
     ///
     /// # Errors
     /// The errors of [`Authority::sign`].
@@ -148,7 +150,8 @@ impl Authority {
         Ok(())
     }
 
-    /// Changes a node's settings to use its certificate from this directory on all its ports.
+    /// Changes a node's settings so that all its ports use TLS, with the node's certificate from
+    /// the CA's directory.
     pub fn configure(&self, settings: &mut NodeSettings) {
         let own = self.certificate(&format!("node{}", settings.node_id));
         settings.move_protocols_to_tls();
@@ -165,8 +168,8 @@ pub fn of_name(directory: &Path, name: &str) -> Certificate {
     Certificate { cert: directory.join(format!("{name}.pem")), key: directory.join(format!("{name}.key")) }
 }
 
-/// The CA's parameters. They derive from its key, so the key alone is enough to reopen a CA. Each
-/// CA gets its own name, so that verifiers can tell two of them apart.
+/// Derives the CA's certificate parameters from its key, so the key alone is enough to reopen a CA.
+/// Each CA gets a unique name, so that verifiers can distinguish two CAs.
 fn authority(pair: &KeyPair) -> Result<CertificateParams, ClusterError> {
     let mut params = CertificateParams::new(Vec::new()).map_err(failed)?;
     let mark: String = pair.public_key_raw().iter().rev().take(4).map(|byte| format!("{byte:02x}")).collect();

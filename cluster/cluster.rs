@@ -1,4 +1,4 @@
-//! Operations on all nodes together: start, stop, and waiting for a leader.
+//! Operations on the whole cluster: starting it, stopping it, and waiting for a leader.
 
 use std::{
     future::Future,
@@ -32,8 +32,9 @@ const TAIL_LINES: usize = 15;
 
 /// A cluster of processes on this machine.
 ///
-/// Dropping a cluster from [`Cluster::builder`] kills its processes and deletes its temporary
-/// directory. If the thread is panicking, the directory stays, so that you can read the logs.
+/// If the cluster was made with [`Cluster::builder`], dropping it kills its processes and deletes
+/// its temporary directory. If the thread is panicking, the directory stays, so that you can read
+/// the logs.
 #[derive(Debug)]
 pub struct Cluster {
     nodes: Vec<Node>,
@@ -57,13 +58,13 @@ impl Cluster {
         Self { nodes, directory, temporary, reserved, owned: true, last_id }
     }
 
-    /// A cluster whose processes keep running when this value is dropped.
+    /// Creates a cluster whose processes keep running after the `Cluster` is dropped.
     pub(crate) fn persistent(nodes: Vec<Node>, directory: PathBuf) -> Self {
         let last_id = last(&nodes);
         Self { nodes, directory, temporary: None, reserved: Vec::new(), owned: false, last_id }
     }
 
-    /// All nodes, by id.
+    /// All nodes, sorted by id.
     pub fn nodes(&self) -> &[Node] {
         &self.nodes
     }
@@ -106,8 +107,8 @@ impl Cluster {
     }
 
     /// Writes the files of a new node that can be added to this cluster, and returns its id. The
-    /// node gets free ports, the next id, and the first node's program and settings. It isn't
-    /// started.
+    /// node gets free ports, the next id, and the first node's program and settings. This method
+    /// doesn't start the node.
     ///
     /// # Errors
     /// If there are no free ports, a file can't be written, or the cluster has no node to copy
@@ -152,7 +153,7 @@ impl Cluster {
     /// Sends TERM to all running nodes at once, and waits until they have exited.
     ///
     /// # Errors
-    /// If a node still runs after [`crate::STOP_LIMIT`]. The others are stopped anyway.
+    /// If a node still runs after [`crate::STOP_LIMIT`]. The other nodes are stopped anyway.
     pub async fn stop(&self) -> Result<(), ClusterError> {
         self.end_all(Node::stop).await
     }
@@ -189,8 +190,7 @@ impl Cluster {
         self.wait_node(id).await
     }
 
-    /// Waits until every node that runs and isn't paused answers, and all of them follow the same
-    /// leader.
+    /// Waits until all running nodes answer and follow the same leader. Paused nodes are ignored.
     ///
     /// # Errors
     /// If a node dies meanwhile, or the wait takes longer than [`READY_LIMIT`].
@@ -208,8 +208,8 @@ impl Cluster {
         .await
     }
 
-    /// Waits until a node answers, knows a leader, and has applied all that was committed before it
-    /// started.
+    /// Waits until a node answers, knows a leader, and has applied every entry that was committed
+    /// before the node started.
     ///
     /// # Errors
     /// If the node dies meanwhile, or the wait takes longer than [`READY_LIMIT`].
@@ -219,8 +219,8 @@ impl Cluster {
         self.until(&what, std::slice::from_ref(node), || async { leader_of(node).await.map(drop) }).await
     }
 
-    /// Waits until a majority of the nodes, including the leader, agree on the leader. Returns its
-    /// id.
+    /// Waits until a majority of the nodes, including the leader, agree on which node leads.
+    /// Returns the leader's id.
     ///
     /// # Errors
     /// If the wait takes longer than [`READY_LIMIT`].

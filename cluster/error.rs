@@ -8,11 +8,11 @@ pub enum ClusterError {
     /// An operation on a file, directory or process failed.
     #[error("cannot {what} {}: {source}", path.display())]
     Io {
-        /// The operation, as a verb.
+        /// The failed operation, as a verb such as "read".
         what: &'static str,
         /// The file, directory or program.
         path: PathBuf,
-        /// The system's reason.
+        /// The error that the operating system returned.
         source: io::Error,
     },
     /// The server's binary wasn't found.
@@ -48,7 +48,7 @@ pub enum ClusterError {
     /// A wait timed out.
     #[error("timed out after {waited:?} waiting for \"{what}\": {last}")]
     TimedOut {
-        /// The awaited condition.
+        /// The condition that the caller waited for.
         what: String,
         /// The time that the wait took.
         waited: Duration,
@@ -89,8 +89,8 @@ pub enum ClusterError {
         /// The requested number.
         asked: usize,
     },
-    /// The existing cluster was created with addresses that differ from those in its configuration
-    /// files.
+    /// The existing cluster was created with addresses that differ from the addresses now in its
+    /// configuration files.
     #[error("{} holds a cluster on {founded}, and {} says {written}: members keep the addresses that the cluster was created with, so run `scripts/cluster wipe` first, or restore those addresses", directory.display(), configuration.display())]
     OtherPorts {
         /// The cluster's directory.
@@ -138,7 +138,7 @@ pub enum ClusterError {
         /// A description of the violation.
         what: String,
     },
-    /// The client that checks a rolling restart failed.
+    /// An error occurred in the client that checks a rolling restart.
     #[error("the monitoring client failed: {message}")]
     Client {
         /// The reason.

@@ -1,10 +1,11 @@
 //! The persistent cluster that `scripts/cluster` manages.
 //!
-//! Its directory holds `node1`, `node2`, …, each with the node's `data`, `log` and `pid`. A new
-//! cluster is made from the editable files `node1.toml`, `node2.toml`, … in `cluster/local` or
-//! another directory. If the user asks for a different size, different ports or TLS, each node gets
-//! a generated file in its own directory. The number of nodes and their addresses can't change
-//! later, because that would be another cluster.
+//! The cluster's directory has one subdirectory for each node (`node1`, `node2`, …), which contains
+//! the node's `data`, `log` and `pid`. A new cluster takes its settings from the *editable files*:
+//! `node1.toml`, `node2.toml`, … in `cluster/local`, or in a directory that the user chooses. If
+//! the user asks for a different size, different ports or TLS, each node instead reads a generated
+//! configuration file in its subdirectory. The number of nodes and their addresses are fixed once
+//! the cluster is created.
 
 use std::{
     fs,
@@ -25,7 +26,8 @@ use crate::{
 
 /// The default directory of the editable configuration files.
 pub const CONFIGURATION: &str = "cluster/local";
-/// The default directory of the cluster. `data_dir` in the editable files points into it.
+/// The default directory of the cluster. `data_dir` in the editable files is a path inside this
+/// directory.
 pub const DIRECTORY: &str = ".ringfence";
 
 /// The default number of nodes.
@@ -35,11 +37,11 @@ const CLUSTER: &str = "local";
 /// A file in a node's directory that records the addresses with which the node was created.
 const FOUNDED: &str = "founded";
 /// A file in a node's directory. If the node's configuration was generated, this file holds the
-/// path of the editable files that it came from.
+/// directory of the editable files from which the configuration was generated.
 const WRITTEN: &str = "written";
 
-/// A file in the cluster's directory with the paths of this program and of the server, one on each
-/// line. `scripts/cluster` reads it in later calls.
+/// A file in the cluster's directory that lists the paths of this program and of the server, one on
+/// each line. Later runs of `scripts/cluster` read the file.
 const PROGRAMS: &str = "programs";
 
 /// The location of the persistent cluster, and of the files from which to create it.
@@ -47,8 +49,8 @@ const PROGRAMS: &str = "programs";
 pub struct Place {
     /// The directory for data, logs and pid files.
     pub directory: PathBuf,
-    /// The directory of the editable files; [`CONFIGURATION`] by default. If it is set, the files
-    /// must exist, unless the user asks for free ports.
+    /// The directory of the editable files; [`CONFIGURATION`] by default. If this field is `Some`,
+    /// the files must exist, unless the user asks for free ports.
     pub configuration: Option<PathBuf>,
 }
 
@@ -72,9 +74,10 @@ impl Place {
     /// Opens the existing cluster, or creates one with these options. Starts no node.
     ///
     /// # Errors
-    /// If the existing cluster has a different size or different ports, or lacks the requested TLS.
-    /// If the files for a new cluster contradict each other or the options. Also the errors of
-    /// [`Place::open`].
+    /// - If the existing cluster has a different size or different ports, or lacks the requested
+    ///   TLS.
+    /// - If the files for a new cluster contradict each other or the options.
+    /// - The errors of [`Place::open`].
     pub fn open_or_create(
         &self,
         nodes: Option<usize>,
@@ -130,7 +133,8 @@ impl Place {
         }
         // Ignore errors: the file is missing if the cluster was never started.
         let _ = fs::remove_file(self.directory.join(PROGRAMS));
-        // Ignore errors: the directory must stay if it holds other files.
+        // Ignore errors: the removal fails if the directory contains other files, which is
+        // intended.
         let _ = fs::remove_dir(&self.directory);
         Ok(())
     }
@@ -173,7 +177,8 @@ impl Place {
             }
             let own = self.node_directory(settings.node_id);
             fs::create_dir_all(&own).map_err(|error| ClusterError::io("create", &own, error))?;
-            // Use the editable files in place, so that edits apply at the next start.
+            // If possible, let the node read its editable file directly rather than a copy, so that
+            // edits apply at the next start.
             let written = NodeSettings::load(&self.file(settings.node_id)).ok();
             let in_place = self.is_usual() && written.as_ref() == Some(&settings);
             if !in_place {
@@ -227,8 +232,8 @@ impl Place {
     }
 
     /// Reads the editable files for a new cluster, and points each node's `data_dir` into the
-    /// cluster's directory. Missing files are an error only if they are `needed` and the user named
-    /// their directory.
+    /// cluster's directory. Missing files are an error only if `needed` is true and the user chose
+    /// the directory of the files.
     fn written(&self, needed: bool) -> Result<Vec<NodeSettings>, ClusterError> {
         let mut written = Vec::new();
         for id in (1..).take(NODES_MAX) {
@@ -252,7 +257,8 @@ impl Place {
         Ok(written)
     }
 
-    /// Applies edits of the files to an existing cluster. Refuses changed addresses.
+    /// Updates an existing cluster with the user's changes to the editable files. Fails if an
+    /// address has changed.
     pub(crate) fn take_over(&self) -> Result<(), ClusterError> {
         for id in (1..).take(self.size()) {
             let own = self.node_directory(id);
@@ -261,8 +267,8 @@ impl Place {
             let mut now = NodeSettings::load(&file)?;
             let founded = match fs::read_to_string(own.join(FOUNDED)) {
                 Ok(founded) => founded,
-                // Clusters from earlier versions have no `founded` file, so read the addresses from
-                // the original configuration.
+                // A cluster created by an earlier version has no `founded` file. Read its addresses
+                // from the configuration that it was created with.
                 Err(_) if in_place => addresses(&NodeSettings::load(&file_in(Path::new(CONFIGURATION), id))?),
                 Err(_) => addresses(&NodeSettings::load(&own.join("config.toml"))?),
             };
@@ -301,8 +307,8 @@ impl Place {
         Ok(())
     }
 
-    /// Returns the editable file for a node's settings, or `None` if the node's configuration
-    /// wasn't generated from such a file.
+    /// Returns the path of the editable file from which a node takes its settings, or `None` if the
+    /// settings don't come from an editable file.
     fn editable_file(&self, id: u64) -> Option<PathBuf> {
         if self.configuration.is_some() || !self.has_own_file(id) {
             return Some(self.file(id));
@@ -311,8 +317,8 @@ impl Place {
         Some(file_in(Path::new(&written), id)).filter(|file| file.exists())
     }
 
-    /// Records which editable files a node's configuration was generated from, so that edits of
-    /// them apply at the next start.
+    /// Records which editable files a node's configuration was generated from, so that changes to
+    /// those files apply at the next start.
     fn note_written(&self, own: &Path) -> Result<(), ClusterError> {
         let note = own.join(WRITTEN);
         std::path::absolute(self.configuration())
@@ -360,8 +366,8 @@ fn members_on(count: usize, ports: Ports) -> Result<Vec<MemberSettings>, Cluster
     }
 }
 
-/// Finds at least two free ports for each member. It skips the members' own client and peer ports,
-/// which also look free until the members start.
+/// Finds at least two free ports for each member. Excludes the members' client and peer ports,
+/// which are still unbound but will be needed when the members start.
 fn free_ports_beside(members: &[MemberSettings]) -> Result<Vec<u16>, ClusterError> {
     let taken = || members.iter().flat_map(|member| [&member.client_address, &member.peer_address]);
     let free = ports::reserve(4 * members.len())?.into_iter().map(|port| port.number());

@@ -195,13 +195,14 @@ fn print_step(step: &Step, json: bool) {
 }
 
 /// Resolves a relative path against the user's working directory. `scripts/cluster` changes to the
-/// repository's root before it starts this program.
+/// repository's root before it starts this program, so the user's directory is in `OLDPWD`.
 fn resolve_for_user(named: PathBuf) -> PathBuf {
     let seen = std::env::var_os("OLDPWD").map(|before| Path::new(&before).join(&named));
     seen.filter(|seen| !named.exists() && seen.exists()).unwrap_or(named)
 }
 
-/// Prints the `export` line with which `ringfence` reaches this cluster from any directory.
+/// Prints a shell `export` line that lets the `ringfence` command reach this cluster from any
+/// directory.
 fn print_environment(cluster: &Cluster) {
     let mut line = format!("export RINGFENCE_ENDPOINTS={}", cluster.endpoints().join(","));
     let certs = std::path::absolute(cluster.certs()).unwrap_or_else(|_| cluster.certs());

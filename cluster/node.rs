@@ -54,7 +54,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Describes a node. `directory` is its own directory, which need not exist yet.
+    /// Creates a `Node` without starting it. `directory` is the node's own directory, which need
+    /// not exist yet.
     pub(crate) fn new(
         settings: NodeSettings,
         config: PathBuf,
@@ -77,13 +78,14 @@ impl Node {
         }
     }
 
-    /// Starts the node through this wrapper command, which must `exec` the server.
+    /// Makes the node start through this wrapper command, which must `exec` the server.
     pub(crate) fn through(mut self, command: Vec<String>) -> Self {
         self.through = command;
         self
     }
 
-    /// Writes the files of a new joining node, with this node's program and settings.
+    /// Writes the files of a new node that will join the cluster. The new node gets the program and
+    /// settings of `self`.
     pub(crate) fn joining(&self, member: &MemberSettings, directory: &Path) -> Result<Self, ClusterError> {
         let own = directory.join(format!("node{}", member.id));
         let mut other = self.settings.other.clone();
@@ -175,7 +177,7 @@ impl Node {
         self.process().map_or(Condition::Gone, |process| process.condition())
     }
 
-    /// Whether the node's process exited without being stopped by this crate.
+    /// Whether the node's process exited although this crate didn't stop it.
     pub fn has_died(&self) -> bool {
         self.pid_file.exists() && self.condition() == Condition::Gone
     }
@@ -217,8 +219,8 @@ impl Node {
             }
         }
         if never_ran {
-            // A node that never ran can't have lost its data, so skip the safety wait before it
-            // bootstraps the cluster.
+            // The server waits before it bootstraps a cluster, in case it has lost its data. A node
+            // that never ran had no data to lose, so skip that wait.
             command.env("RINGFENCE_FOUNDING_WAIT_MS", "0");
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
@@ -249,8 +251,8 @@ impl Node {
         self.end(Signal::KILL, SYSTEM_LIMIT).await
     }
 
-    /// Asks the process to stop (TERM), and waits until it is gone, for [`STOP_LIMIT`] at most. A
-    /// paused process doesn't react.
+    /// Sends TERM, and waits at most [`STOP_LIMIT`] for the process to exit. A paused process
+    /// doesn't react to TERM.
     ///
     /// # Errors
     /// If the node isn't running, or hasn't exited in time.
@@ -258,8 +260,8 @@ impl Node {
         self.end(Signal::TERM, STOP_LIMIT).await
     }
 
-    /// Pauses the process (STOP), and waits until it has stopped. It keeps its connections, but
-    /// doesn't answer until it is resumed.
+    /// Pauses the process (STOP), and waits until the signal has taken effect. A paused process
+    /// keeps its connections, but doesn't answer until it is resumed.
     ///
     /// # Errors
     /// If the node isn't running.
@@ -272,8 +274,8 @@ impl Node {
     /// # Errors
     /// If the node isn't running.
     pub async fn resume(&self) -> Result<(), ClusterError> {
-        // Accept an exit too: a process with a pending signal may exit before a poll sees it
-        // running.
+        // An exit also counts as resumed: a process with a pending signal may exit before any poll
+        // sees it running.
         self.bring_to(Signal::CONT, |now| now != Condition::Paused).await
     }
 
@@ -288,8 +290,9 @@ impl Node {
         self.gone(&process, limit).await
     }
 
-    /// The exit code of the last process that this value started, once [`Node::stop`],
-    /// [`Node::kill`] or [`Node::ended`] has seen its end. `None` if a signal ended it.
+    /// The exit code of the process that this `Node` started last. Available once [`Node::stop`],
+    /// [`Node::kill`] or [`Node::ended`] has seen the process exit. `None` if a signal killed the
+    /// process.
     pub fn exit_code(&self) -> Option<i32> {
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         ended.and_then(|status| status.code())

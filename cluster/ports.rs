@@ -1,8 +1,8 @@
-//! Ports that stay free while a node is down.
+//! Reserves ports, so that a stopped node finds its ports still free when it restarts.
 //!
-//! While a node is down, the kernel could give an ephemeral port of that node to an outgoing
-//! connection. So this module takes ports below the ephemeral range. A lock file reserves each one
-//! against other processes that use this crate, for as long as the cluster lives.
+//! The kernel may give any unbound port in the ephemeral range to an outgoing connection, so this
+//! module picks ports below that range. A lock file for each port keeps other processes that use
+//! this crate from picking the same port until the cluster is dropped.
 
 use std::{
     fs::{self, File},
@@ -11,8 +11,8 @@ use std::{
 
 use crate::error::ClusterError;
 
-/// The range lies below Linux's ephemeral ports, which begin at 32768, and above the well-known
-/// ones.
+/// Ports are picked from `FIRST` to `LAST`: above the well-known ports, and below Linux's ephemeral
+/// ports, which begin at 32768.
 const FIRST: u16 = 20_000;
 const LAST: u16 = 31_999;
 
@@ -33,12 +33,13 @@ impl ReservedPort {
 /// Reserves this many free ports of the loopback address.
 ///
 /// # Errors
-/// If there are not enough, or the directory for the locked files can't be used.
+/// If there are not enough free ports, or the directory for the lock files can't be used.
 pub fn reserve(count: usize) -> Result<Vec<ReservedPort>, ClusterError> {
     let directory = std::env::temp_dir().join("ringfence-ports");
     fs::create_dir_all(&directory).map_err(|error| ClusterError::io("create", &directory, error))?;
     let mut reserved = Vec::with_capacity(count);
-    // Each process starts its search at a different port, so that processes seldom compete for one.
+    // Each process starts its search at a different port, so that processes seldom compete for the
+    // same port.
     let span = LAST - FIRST + 1;
     let start = (std::process::id().wrapping_mul(97) % u32::from(span)) as u16;
     for step in 0..span {

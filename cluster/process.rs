@@ -1,9 +1,9 @@
 //! Identifies a process even after its id is reused.
 //!
-//! The system reuses process ids, so a process is named by its id, its start time and the boot that
-//! this time counts from. To send a signal, this module opens a pidfd and then checks the process's
-//! identity, so even a stale pid file never hits another process. This needs Linux (`/proc`,
-//! `pidfd_open`).
+//! The system reuses process ids, so this module identifies a process by three values: its id, its
+//! start time since boot, and the id of that boot. To send a signal, this module opens a pidfd and
+//! then checks the process's identity, so a stale pid file can't cause a signal to the wrong
+//! process. The module needs Linux (`/proc`, `pidfd_open`).
 
 use std::{fmt, fs, io, path::Path, str::FromStr, time::Duration};
 
@@ -14,7 +14,7 @@ use crate::error::ClusterError;
 /// The time between two polls of a process.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Identifies a process, which may have exited.
+/// The identity of a process. The process may have exited already.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     pid: i32,
@@ -57,7 +57,7 @@ impl Process {
         }
     }
 
-    /// Sends a signal. Returns whether the process was there to receive it.
+    /// Sends a signal. Returns whether the process still existed.
     ///
     /// # Errors
     /// If the system refuses, for example because another user owns the process.
@@ -70,8 +70,8 @@ impl Process {
             Err(rustix::io::Errno::SRCH) => return Ok(false),
             Err(error) => return Err(error.into()),
         };
-        // The pidfd is pinned to one process. If the check below confirms its identity, a reuse of
-        // the pid can no longer redirect the signal.
+        // A pidfd always refers to the same process. Once the check below confirms that this is the
+        // right process, the signal can't reach another one, even if the pid is reused.
         if self.condition() == Condition::Gone {
             return Ok(false);
         }
@@ -82,8 +82,8 @@ impl Process {
         }
     }
 
-    /// Waits until the process's state satisfies `is_wanted`. Returns false after `limit`. Cancel
-    /// safe.
+    /// Waits until the process's state satisfies `is_wanted`. Returns false if that takes longer
+    /// than `limit`. Cancel safe.
     pub async fn reaches(&self, is_wanted: impl Fn(Condition) -> bool, limit: Duration) -> bool {
         let reached = async {
             while !is_wanted(self.condition()) {
@@ -128,7 +128,8 @@ impl FromStr for Process {
 /// Reads a process's state letter and start time from `/proc`.
 fn stat(pid: i32) -> Option<(char, u64)> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The second field is the program's name in parentheses. It may hold blanks and parentheses.
+    // The second field is the program's name in parentheses. The name itself may contain spaces and
+    // parentheses, so split at the last `)`.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_whitespace();
     let state = fields.next()?.chars().next()?;

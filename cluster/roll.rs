@@ -1,9 +1,10 @@
-//! Restarts all nodes, one after another, as for an upgrade, while a client writes and holds a
-//! lock.
+//! A rolling restart: restarts the nodes one at a time, as in an upgrade. Meanwhile a client writes
+//! keys and holds a lock.
 //!
-//! A node restarts only if all nodes are healthy, so that the others always form a majority. The
-//! leader restarts last, and transfers leadership first. A final check confirms that every
-//! acknowledged write is present, and that the client still holds the lock with the same claim.
+//! A node restarts only if all nodes are healthy, so that the remaining nodes always form a
+//! majority. The leader restarts last, after it has transferred its leadership. A final check
+//! confirms that every acknowledged write is present, and that the client still holds the lock with
+//! the same claim.
 
 use std::{
     collections::BTreeMap,
@@ -16,21 +17,21 @@ use tokio::{task::JoinHandle, time::Instant};
 
 use crate::{cluster::Cluster, error::ClusterError, process::Condition, times};
 
-/// The prefix of the client's keys, which are deleted at the end.
+/// The prefix of the keys that the client writes. They are deleted after the rolling restart.
 const PREFIX: &str = "ringfence-roll/writes/";
 /// The lock that the client holds during the restarts.
 const LOCK: &str = "ringfence-roll/lock";
 const KEYS: u64 = 100;
 /// Pause between two writes.
 const PACE: Duration = Duration::from_millis(1);
-/// TTL of the session that holds the lock. It is shorter than most restarts, so the lock survives
-/// only if renewals keep working.
+/// TTL of the session that holds the lock. The TTL is shorter than most restarts, so the lock
+/// survives only if renewals keep working.
 const TTL: Duration = Duration::from_secs(5);
-/// Number of entries by which a node may lag and still count as healthy, because writes continue
-/// during the health check.
+/// Number of entries by which a node may lag and still count as healthy. Some lag is normal,
+/// because writes continue during the health check.
 const LAG: u64 = 100;
 /// How long the client keeps writing after a node is back, so that the measured latencies include
-/// the effect of its rejoining.
+/// the effect of the node rejoining the cluster.
 const SETTLES: Duration = Duration::from_millis(500);
 
 /// The result of restarting one node.
@@ -38,7 +39,7 @@ const SETTLES: Duration = Duration::from_millis(500);
 pub struct Step {
     /// The node.
     pub node: u64,
-    /// Whether the node was the leader when its turn came.
+    /// Whether the node was the leader just before its restart.
     pub led: bool,
     /// Time from the stop request until the node followed a leader again and had all committed
     /// entries.
@@ -66,7 +67,7 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
     let client = cluster.client_builder().build().map_err(failed)?;
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.map_err(failed)?;
     let guard = client.lock(LOCK).session(&session).acquire().await.map_err(failed)?;
-    // Delete the keys that an interrupted earlier roll left behind.
+    // Delete the keys that an interrupted rolling restart left behind.
     client.kv().delete_with(DeleteOptions::prefix(PREFIX)).await.map_err(failed)?;
     let writer = Writer::start(client.clone());
     let mut left: Vec<u64> = cluster.nodes().iter().map(crate::Node::id).collect();
@@ -91,8 +92,8 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
     session.close().await.map_err(failed)
 }
 
-/// Waits until all nodes are healthy, since an election, a lag or a stalled disk is usually
-/// temporary. Fails at once if a node isn't running.
+/// Waits until all nodes are healthy. Waiting makes sense, since an election, a lagging node or a
+/// stalled disk is usually temporary. Fails at once if a node isn't running.
 async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
     all_run(cluster).map_err(|why| ClusterError::NotWhole { why })?;
     match cluster.until("all nodes are well", cluster.nodes(), || whole(cluster)).await {
@@ -129,7 +130,8 @@ async fn whole(cluster: &Cluster) -> Result<(), String> {
         if member.disk_stalled {
             return Err(format!("the disk of node {id} stalls"));
         }
-        // Entries committed while the nodes were being queried don't count as missing.
+        // Allow a lag of `LAG`, because more entries are committed while the nodes are being
+        // queried.
         if member.applied_index.saturating_add(LAG) < committed {
             return Err(format!("node {id} has applied {} of {committed} entries", member.applied_index));
         }

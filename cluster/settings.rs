@@ -1,7 +1,7 @@
 //! A node's configuration file, as this crate writes and reads it.
 //!
-//! The server owns the meaning of the keys and checks them; a test checks this crate's files
-//! against the server's parser.
+//! The server defines and validates the settings. A test makes sure that the server's parser
+//! accepts the files that this crate writes.
 
 use std::{
     fs,
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::ClusterError;
 
-/// The setting for the health and metrics port. This is the name that every release accepts,
+/// The setting for the health and metrics port. Every release accepts this name, which matters
 /// because the local cluster also starts older servers.
 pub const HTTP_LISTEN: &str = "http_listen";
 
@@ -27,8 +27,8 @@ pub const REDIS_TLS_LISTEN: &str = "redis_tls_listen";
 
 /// The setting for the client port's certificate. Without it, that port has no TLS.
 pub const CLIENT_TLS_CERT: &str = "client_tls_cert";
-/// The setting for the CAs of client certificates. In this crate's clusters, the same CA also signs
-/// the nodes' certificates.
+/// The setting for the CAs that may sign client certificates. In this crate's clusters, the same CA
+/// also signs the nodes' certificates.
 pub const CLIENT_TLS_CA: &str = "client_tls_ca";
 
 /// An entry in the member list of a node's configuration file.
@@ -74,7 +74,7 @@ pub struct NodeSettings {
 }
 
 impl NodeSettings {
-    /// Serves Redis' clients on this port of the loopback address.
+    /// Configures the node to serve Redis' clients on this port of the loopback address.
     pub fn serve_redis(&mut self, port: u16) {
         self.other.insert(REDIS_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());
     }
@@ -88,7 +88,7 @@ impl NodeSettings {
         }
     }
 
-    /// Serves ZooKeeper's clients on this port of the loopback address.
+    /// Configures the node to serve ZooKeeper's clients on this port of the loopback address.
     pub fn serve_zookeeper(&mut self, port: u16) {
         self.other.insert(ZOOKEEPER_LISTEN.to_owned(), format!("127.0.0.1:{port}").into());
     }
@@ -147,8 +147,8 @@ impl NodeSettings {
     }
 }
 
-/// Members on consecutive ports of the loopback address, numbered from 1: node i listens on
-/// `client + i - 1` for clients and on `peer + i - 1` for members.
+/// Returns `count` members on consecutive ports of the loopback address. Ids start at 1. Node `i`
+/// listens on `client + i - 1` for clients and on `peer + i - 1` for members.
 pub fn members_from(count: usize, client: u16, peer: u16) -> Vec<MemberSettings> {
     (0..)
         .zip(1..)

@@ -35,7 +35,8 @@ fn sleepers(directory: &TempDir) -> Cluster {
 fn a_signal_never_hits_a_process_that_reused_the_pid() {
     let mut child = Command::new("sleep").arg("1000").stdin(Stdio::null()).spawn().unwrap();
     let real = Process::of(child.id()).unwrap();
-    // A pid file from before a reboot, or from before the id was reused, looks like this.
+    // These two pid files are stale: the first as if the id had been reused, the second as if the
+    // machine had rebooted.
     for stale in [
         format!("{} {} {}", child.id(), 1, real.to_string().rsplit(' ').next().unwrap()),
         real.to_string().rsplit_once(' ').unwrap().0.to_owned() + " another-boot",

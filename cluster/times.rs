@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Returns the quantile `permille` / 1000 of `sorted`, by the nearest-rank method. `sorted` must be
-/// in ascending order. Returns zero if it is empty.
+/// in ascending order. Returns zero if `sorted` is empty.
 #[must_use]
 pub fn within(sorted: &[Duration], permille: usize) -> Duration {
     let rank = (sorted.len() * permille).div_ceil(1000).saturating_sub(1);

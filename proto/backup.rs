@@ -1,13 +1,13 @@
-//! A backup file: its header, and its records one by one.
+//! Reads a backup file: first its header, then its records one by one.
 //!
-//! It stands in [frames](crate::frames). The first holds a [`BackupHeader`], each further one some
-//! [`StateRecord`]s, each behind its length, the same as in a snapshot. This module checks that all
-//! records are there and unchanged. The reader who makes a state of them checks whether they fit
-//! together.
+//! The file consists of [frames](crate::frames). The first frame contains a [`BackupHeader`]. Each
+//! later frame contains length-prefixed [`StateRecord`]s, as in a snapshot. This module checks that
+//! no record is missing or corrupt. The code that builds a state from the records checks that they
+//! are consistent with each other.
 //!
-//! A file that etcd's tools saved has two more parts: in front the keys, in a
-//! [database](ringfence_bolt) as etcd has them, whose records are missing in the frames; and behind
-//! all a SHA-256.
+//! A backup that etcd's tools saved has two more parts. Before the frames comes a
+//! [database](ringfence_bolt) in etcd's format, which stores the keys; the frames have no records
+//! for those keys. At the very end comes a SHA-256 digest.
 
 use std::io::{self, Cursor, Read};
 
@@ -21,18 +21,19 @@ use crate::{
     storage::{BackupHeader, StateRecord, state_record::Record},
 };
 
-/// The newest format. Format 2 may contain the records of feature level 3, and format 3 the nodes
-/// of level 4.
+/// The newest format. Format 2 may contain the records of feature level 3, and format 3 the node
+/// records of feature level 4.
 pub const FORMAT: u32 = 3;
-/// How a backup begins.
+/// The magic bytes at the start of a backup.
 pub const MAGIC: &[u8; 8] = b"RFBACK\r\n";
 
-/// etcd's tools save a backup only if it fills whole sectors of so many bytes, and has its SHA-256
-/// behind them.
+/// The sector size. etcd's tools save a backup only if it consists of whole sectors, followed by
+/// its SHA-256 digest.
 pub const SECTOR_BYTES: usize = 512;
 const DIGEST_BYTES: usize = 32;
 
-/// What is behind a backup that etcd's tools saved.
+/// Whether `tail`, which starts at the offset `begins`, is what follows the frames in a backup that
+/// etcd's tools saved: zeros up to the next sector boundary, then a digest.
 fn is_snapshot_tail(begins: u64, tail: &[u8]) -> bool {
     let padding = (begins.next_multiple_of(SECTOR_BYTES as u64) - begins) as usize;
     tail.len() == padding + DIGEST_BYTES && tail.iter().take(padding).all(|byte| *byte == 0)
@@ -43,17 +44,18 @@ pub struct BackupReader<R> {
     frames: FrameReader<io::Chain<Cursor<Vec<u8>>, R>>,
     frame: Bytes,
     header: BackupHeader,
-    /// Bytes of the database in front of the frames, or 0.
+    /// The size in bytes of the database that precedes the frames, or 0 if there is no database.
     database: u64,
 }
 
 impl<R: Read> BackupReader<R> {
-    /// Reads the header.
+    /// Opens a backup, and reads its header.
     ///
     /// # Errors
-    /// [`io::ErrorKind::Unsupported`] for a format that isn't known here;
-    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be a backup,
-    /// with the place; else what the disk says.
+    /// - [`io::ErrorKind::Unsupported`] if this version doesn't know the backup's format.
+    /// - [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if the input is damaged
+    ///   or isn't a backup. The message gives the position of the damage.
+    /// - Any I/O error from `input`.
     pub fn new(input: R) -> io::Result<Self> {
         let reader = Self::of_any_format(input)?;
         if reader.header.format > FORMAT {
@@ -62,7 +64,8 @@ impl<R: Read> BackupReader<R> {
         Ok(reader)
     }
 
-    /// Reads the header of any format. All formats have the same frames and the same header.
+    /// Reads the header, even if the backup's format is newer than this version knows. That works
+    /// because all formats have the same frames and the same header.
     fn of_any_format(mut input: R) -> io::Result<Self> {
         let (begins, database) = pass_database(&mut input)?;
         let mut frames = FrameReader::new(Read::chain(Cursor::new(begins), input), MAGIC, "backup")?;
@@ -74,7 +77,7 @@ impl<R: Read> BackupReader<R> {
         Ok(Self { frames, frame: Bytes::new(), header, database })
     }
 
-    /// What it says of itself.
+    /// The backup's header.
     pub fn header(&self) -> &BackupHeader {
         &self.header
     }
@@ -82,7 +85,7 @@ impl<R: Read> BackupReader<R> {
     /// The next record; `None` at the end.
     ///
     /// # Errors
-    /// As [`BackupReader::new`].
+    /// The errors of [`BackupReader::new`].
     pub fn next_record(&mut self) -> io::Result<Option<StateRecord>> {
         while !self.frame.has_remaining() {
             match self.frames.next_frame()? {
@@ -118,7 +121,7 @@ impl<R: Read> BackupReader<R> {
     /// Checks that the file ends here.
     ///
     /// # Errors
-    /// As [`BackupReader::new`], and if it doesn't.
+    /// The errors of [`BackupReader::new`]. Also fails if unexpected data follows.
     pub fn expect_end(&mut self) -> io::Result<()> {
         if self.frame.has_remaining() {
             return Err(self.frames.damaged("records follow the last one"));
@@ -126,7 +129,7 @@ impl<R: Read> BackupReader<R> {
         self.frames.expect_tail((SECTOR_BYTES + DIGEST_BYTES) as u64, is_snapshot_tail)
     }
 
-    /// Bytes of the file, once its end was read.
+    /// The file's size in bytes. Valid only after the file was read to its end.
     pub fn bytes(&self) -> u64 {
         self.database + self.frames.bytes()
     }
@@ -137,12 +140,12 @@ fn unknown_format(format: u32) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, what)
 }
 
-/// Reads the database in front of a backup, if there is one. Returns the bytes that were read of
-/// the frames, and those of the database.
+/// Skips the database that precedes the frames, if there is one. Returns any bytes of the frames
+/// that were already consumed from `input`, and the size of the database in bytes.
 fn pass_database(input: &mut impl Read) -> io::Result<(Vec<u8>, u64)> {
     let mut begins = Vec::new();
     input.take(1).read_to_end(&mut begins)?;
-    // Frames begin with a letter, and a database with the number of its first page.
+    // A database begins with the number of its first page, which is 0. Frames begin with a letter.
     if begins != [0] {
         return Ok((begins, 0));
     }
@@ -162,25 +165,26 @@ fn pass_database(input: &mut impl Read) -> io::Result<(Vec<u8>, u64)> {
     Ok((Vec::new(), meta.bytes()))
 }
 
-/// What a whole backup says, counted.
+/// A summary of a backup that was read and verified completely.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Summary {
-    /// Its header.
+    /// The backup's header.
     pub header: BackupHeader,
-    /// Bytes of the file.
+    /// The file's size in bytes.
     pub bytes: u64,
-    /// Its claims, of locks and elections alike; 0 if its format is newer than [`FORMAT`].
+    /// The number of claims on locks and elections. It is 0 if the backup's format is newer than
+    /// [`FORMAT`].
     pub claims: u64,
     /// CRC-32 of the whole file, as common tools compute it.
     pub checksum: u32,
 }
 
-/// Reads all of a backup: each checksum, each record, and that its header says the same as they do.
-/// Of a format newer than [`FORMAT`], it verifies only the frames and their checksums, so that a
-/// backup job keeps working when the servers are upgraded.
+/// Reads and verifies a whole backup: checks each checksum, decodes each record, and compares the
+/// records with the header. If the format is newer than [`FORMAT`], verifies only the frames and
+/// their checksums, so that a backup job keeps working when the servers are upgraded.
 ///
 /// # Errors
-/// As [`BackupReader::new`], except for newer formats.
+/// The errors of [`BackupReader::new`], except that a newer format is accepted.
 pub fn inspect(input: impl Read) -> io::Result<Summary> {
     let mut summed = Summed { input, sum: crc32fast::Hasher::new() };
     let mut digested = Digested::new(&mut summed);
@@ -193,14 +197,15 @@ pub fn inspect(input: impl Read) -> io::Result<Summary> {
     }
     reader.expect_end()?;
     let (bytes, database, header) = (reader.bytes(), reader.database, reader.header);
-    // Frames have their own checksums, and a database has none.
+    // Each frame has its own checksum, but the database has none, so only the SHA-256 digest
+    // protects it.
     if database > 0 {
         digested.check()?;
     }
     Ok(Summary { header, bytes, claims, checksum: summed.sum.finalize() })
 }
 
-/// Sums up what is read.
+/// A reader that computes the CRC-32 of all bytes that pass through it.
 struct Summed<R> {
     input: R,
     sum: crc32fast::Hasher,
@@ -214,26 +219,28 @@ impl<R: Read> Read for Summed<R> {
     }
 }
 
-/// Reads a file that ends with its SHA-256.
+/// A reader for a file that ends with the SHA-256 digest of its contents. It hashes the bytes as
+/// they are read.
 pub struct Digested<R> {
     input: R,
     digest: Sha256,
-    /// The last bytes so far, which may be the digest.
+    /// The last bytes read so far. They aren't hashed yet, because they may be the digest.
     last: Vec<u8>,
-    /// The file begins with frames, whose own checksums are enough.
+    /// Whether the file begins with frames; `None` before the first read. Such a file isn't hashed,
+    /// since each frame has its own checksum.
     is_framed: Option<bool>,
 }
 
 impl<R> Digested<R> {
-    /// Begins with a file.
+    /// Wraps `input`, which must be at the start of the file.
     pub fn new(input: R) -> Self {
         Self { input, digest: Sha256::new(), last: Vec::new(), is_framed: None }
     }
 
-    /// Checks the digest, once all of the file was read.
+    /// Checks the digest. Call this after the whole file was read.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if it is missing or wrong.
+    /// [`io::ErrorKind::InvalidData`] if the digest is missing or wrong.
     pub fn check(self) -> io::Result<()> {
         if self.digest.finalize()[..] == self.last[..] {
             return Ok(());

@@ -28,7 +28,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_build::configure()
         .bytes(["."])
         .file_descriptor_set_path(&path)
-        // The descriptors are given, not compiled: there is no file to be watched but those above.
+        // tonic gets ready-made descriptors and compiles no file, so it must not ask cargo to watch
+        // any. The `rerun-if-changed` line above covers the .proto files.
         .emit_rerun_if_changed(false)
         .skip_protoc_run()
         .compile_protos(&["unused.proto"], &["."])?;

@@ -1,10 +1,10 @@
-//! The rules for lock sets and priorities that clients and members share.
+//! Rules for lock sets and priorities. Clients and members both use this code.
 
 use std::collections::BTreeSet;
 
-/// Maximum number of locks in a set. All its claims go into one log entry.
+/// Maximum number of locks in a set. All the claims of a set go into one log entry.
 pub const SET_LOCKS_MAX: usize = 32;
-/// Maximum size of a set's value. Each of its claims carries a copy.
+/// Maximum size of a set's value. Each claim in the set carries a copy of the value.
 pub const SET_VALUE_BYTES_MAX: usize = 1024;
 
 const PRIORITY_PREFIX: &str = "priority.";

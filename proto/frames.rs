@@ -1,23 +1,27 @@
-//! Files in frames: what a snapshot and a backup have in common.
+//! The framed file format that snapshots and backups share.
 //!
-//! Eight bytes of magic, then frames. A frame is the length of its data (4 bytes, big-endian), a
-//! checksum over its number and its data (4 bytes), and the data: zstd. The last frame is empty;
-//! after it the file ends. A file that was cut off, changed anywhere or put together from two is
-//! refused, with the place.
+//! A file consists of eight magic bytes, followed by frames. Each frame has three parts:
+//!
+//! 1. The length of the data (4 bytes, big-endian).
+//! 2. A checksum of the frame's sequence number and the data (4 bytes).
+//! 3. The data, compressed with zstd.
+//!
+//! An empty frame marks the end of the file. The reader rejects a file that is truncated, corrupt,
+//! or spliced from two files, and reports the position of the damage.
 
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
-/// Bytes of a frame before compression, at most: what is gathered in one, and one of the largest
-/// records, a remembered reply. A frame that says that it is larger is damaged, and is refused
-/// before memory is taken for it.
+/// Maximum size of a frame before compression. It leaves room for a full batch of records plus one
+/// record of the largest kind, a reply stored for retries. A frame that declares a larger size is
+/// damaged, and the reader rejects it before allocating memory.
 pub const FRAME_BYTES_MAX: usize = 64 << 20;
-/// Bytes of the magic.
+/// The number of magic bytes at the start of a file.
 pub const MAGIC_BYTES: usize = 8;
-/// Bytes before the data of a frame.
+/// The size of a frame's header, which consists of the length and the checksum.
 const HEAD_BYTES: usize = 8;
-/// zstd's level: the fastest, since nobody waits for it but disks are small.
+/// The zstd compression level. The fastest level is enough to save disk space.
 const LEVEL: i32 = 1;
 
 /// Writes frames.
@@ -27,33 +31,33 @@ pub struct FrameWriter<W> {
 }
 
 impl<W: Write> FrameWriter<W> {
-    /// Begins a file.
+    /// Starts a file by writing the magic bytes.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from `out`.
     pub fn new(mut out: W, magic: &[u8; MAGIC_BYTES]) -> io::Result<Self> {
         out.write_all(magic)?;
         Ok(Self { out, number: 0 })
     }
 
-    /// Writes one frame.
+    /// Compresses `raw`, and writes it as one frame.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from the underlying writer.
     pub fn write(&mut self, raw: &[u8]) -> io::Result<()> {
         let data = zstd::bulk::compress(raw, LEVEL)?;
         self.put(&data)
     }
 
-    /// Writes the end.
+    /// Writes the empty frame that marks the end of the file.
     ///
     /// # Errors
-    /// What the disk says.
+    /// Any I/O error from the underlying writer.
     pub fn end(&mut self) -> io::Result<()> {
         self.put(&[])
     }
 
-    /// What is written to.
+    /// The underlying writer.
     pub fn out(&mut self) -> &mut W {
         &mut self.out
     }
@@ -71,19 +75,21 @@ impl<W: Write> FrameWriter<W> {
 /// Reads frames.
 pub struct FrameReader<R> {
     input: R,
-    /// Of the frame that comes next.
+    /// The sequence number of the next frame.
     number: u64,
-    /// Where that one begins.
+    /// The byte offset of the next frame.
     offset: u64,
     ended: bool,
 }
 
 impl<R: Read> FrameReader<R> {
-    /// Begins with a file; `what` is what it should be, for the message if it isn't.
+    /// Reads and checks the magic bytes. `what` names the expected kind of file, such as "backup",
+    /// for the error message.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if it begins with another magic,
-    /// [`io::ErrorKind::UnexpectedEof`] if it is shorter than that; else what the disk says.
+    /// - [`io::ErrorKind::InvalidData`] if the file begins with other bytes.
+    /// - [`io::ErrorKind::UnexpectedEof`] if the file is shorter than `magic`.
+    /// - Any I/O error from `input`.
     pub fn new(mut input: R, magic: &[u8; MAGIC_BYTES], what: &str) -> io::Result<Self> {
         let mut found = [0; MAGIC_BYTES];
         input.read_exact(&mut found).map_err(|error| cut_off(error, 0))?;
@@ -93,11 +99,12 @@ impl<R: Read> FrameReader<R> {
         Ok(Self { input, number: 0, offset: MAGIC_BYTES as u64, ended: false })
     }
 
-    /// What the next frame holds; `None` at the end.
+    /// Returns the next frame's decompressed data, or `None` at the end of the file.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] or [`io::ErrorKind::UnexpectedEof`] if it can't be what was
-    /// written; else what the disk says.
+    /// - [`io::ErrorKind::InvalidData`] if the frame is corrupt.
+    /// - [`io::ErrorKind::UnexpectedEof`] if the file is truncated.
+    /// - Any I/O error from the underlying reader.
     pub fn next_frame(&mut self) -> io::Result<Option<Bytes>> {
         if self.ended {
             return Ok(None);
@@ -128,19 +135,19 @@ impl<R: Read> FrameReader<R> {
         Ok(raw)
     }
 
-    /// Checks that nothing follows the last frame that was read but the end.
+    /// Checks that only the empty final frame remains to be read.
     ///
     /// # Errors
-    /// As [`FrameReader::next_frame`], and if something does.
+    /// The errors of [`FrameReader::next_frame`]. Also fails if more frames or bytes follow.
     pub fn expect_end(&mut self) -> io::Result<()> {
         self.expect_tail(0, |_, _| false)
     }
 
-    /// As [`FrameReader::expect_end`]. At most so many bytes may follow, if they are known at the
-    /// place where they begin.
+    /// Like [`FrameReader::expect_end`], but allows up to `bytes_max` bytes after the final frame
+    /// if `is_known` accepts them. `is_known` receives their offset and the bytes.
     ///
     /// # Errors
-    /// As there.
+    /// The same errors as `expect_end`.
     pub fn expect_tail(&mut self, bytes_max: u64, is_known: impl FnOnce(u64, &[u8]) -> bool) -> io::Result<()> {
         if self.next_frame()?.is_some() {
             return Err(damaged("frames follow the last record"));
@@ -154,12 +161,12 @@ impl<R: Read> FrameReader<R> {
         Ok(())
     }
 
-    /// Bytes read, once the end was read: all of the file.
+    /// The number of bytes read so far. At the end of the file, this is the file's size.
     pub fn bytes(&self) -> u64 {
         self.offset
     }
 
-    /// An error that names the frame that was read last.
+    /// Creates an error that describes damage in the most recently read frame.
     pub fn damaged(&self, what: &str) -> io::Error {
         damaged(&format!("{what} (frame {}, before byte {})", self.number.saturating_sub(1), self.offset))
     }

@@ -1,8 +1,8 @@
-//! The protobuf packages of Ringfence, compiled.
+//! The Rust types generated from Ringfence's protobuf packages.
 //!
-//! [`v1`] is what clients speak. [`storage`] is what stands on disk, and [`peer`] what members say
-//! to each other. The feature `files` adds the frames of snapshots and backups, and a reader for
-//! backups.
+//! [`v1`] is the API for clients, [`storage`] defines the formats on disk, and [`peer`] is the
+//! protocol between members. The cargo feature `files` adds the framed file format of snapshots and
+//! backups, and a reader for backups.
 
 #[cfg(feature = "files")]
 pub mod backup;

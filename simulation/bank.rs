@@ -1,10 +1,11 @@
-//! The bug bank: a mutation test of the checkers. Each mistake is a bug that real systems have had,
-//! planted in our own sources. Checkers that missed these bugs would miss our real ones too.
+//! The bug bank: a mutation test of the checkers. A *mistake* is a bug that real systems have had,
+//! which we planted in our own code and can switch on. If the checkers missed a planted bug, they
+//! would miss a real bug of that kind too.
 //!
-//! [`EXPECTED`] describes each mistake, and names the checkers that should find it and the profile
-//! to use. [`run_bank`] enables the mistakes one at a time, and counts the seeds until a checker
-//! reports a violation. It repeats each search from several first seeds, since a single search
-//! could be lucky.
+//! [`EXPECTED`] describes each mistake, and names the checkers that should find it and the fault
+//! profile to use. [`run_bank`] enables the mistakes one at a time, and counts how many seeds it
+//! must run until a checker reports a violation. It repeats this search with several ranges of
+//! seeds, since a single search could succeed by luck.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -26,12 +27,12 @@ pub struct Expected {
     pub checkers: &'static [&'static str],
     /// The profile that finds the mistake in the fewest seeds.
     pub profile: Profile,
-    /// True if a few seeds find the mistake, so that `--bug-bank quick` includes it.
+    /// True if a few seeds find the mistake, in which case `--bug-bank quick` includes the mistake.
     pub quick: bool,
 }
 
 impl Expected {
-    /// The scenario that shows the mistake, if no profile does.
+    /// The scenario that triggers the mistake. `None` if a profile triggers it.
     #[must_use]
     pub fn scenario(&self) -> Option<&'static str> {
         (self.bug == Bug::CalledFounderFounds).then_some("lone-founder")
@@ -164,14 +165,14 @@ pub fn expected(bug: Bug) -> Option<&'static Expected> {
 /// The scope of a search for mistakes.
 #[derive(Clone, Debug)]
 pub struct Effort {
-    /// The mistakes to search for; empty for all.
+    /// The mistakes to search for. An empty list means all mistakes.
     pub bugs: Vec<Bug>,
     pub from: u64,
     /// The number of searches for each mistake. Each search starts from a different seed.
     pub starts: u32,
     /// Maximum seeds in one search.
     pub seeds_max: u64,
-    /// The number of worlds that run in parallel.
+    /// The number of simulated worlds that run in parallel.
     pub jobs: usize,
 }
 
@@ -182,7 +183,7 @@ impl Effort {
         Self { bugs: Vec::new(), from, starts: 5, seeds_max: 200, jobs }
     }
 
-    /// Searches once for each mistake that a few seeds are enough to find.
+    /// Searches once for each `quick` mistake, which takes only a few seeds to find.
     #[must_use]
     pub fn quick_half(from: u64, jobs: usize) -> Self {
         let quick = EXPECTED.iter().filter(|expected| expected.quick);
@@ -217,7 +218,7 @@ pub struct Row {
 }
 
 impl Row {
-    /// Returns true if the median search found the mistake.
+    /// Returns true if the median search found the mistake, which means that most searches did.
     #[must_use]
     pub fn found(&self) -> bool {
         self.median().is_some()
@@ -285,8 +286,8 @@ impl fmt::Display for Bank {
 
 /// Searches for each mistake. `broken` runs one seed with a mistake, and returns the name of the
 /// checker that reported the first violation. `on_row` receives each row when it is ready. Searches
-/// for different mistakes run in parallel, but each runs its seeds in sequence: most mistakes show
-/// with the first seed, so running the next would be wasted.
+/// for different mistakes run in parallel, but each search runs its seeds one at a time: the first
+/// seed reveals most mistakes, so running further seeds in parallel would waste work.
 pub fn run_bank(
     effort: &Effort,
     broken: impl Fn(&Expected, u64) -> Option<String> + Sync,
@@ -313,8 +314,8 @@ pub fn run_bank(
 }
 
 /// Runs a seed with a mistake for the given number of simulated seconds, and returns the checker
-/// that reported the first violation. A checker that also fails the seed without the mistake
-/// doesn't count.
+/// that reported the first violation. Ignores a checker that also reports a violation for this seed
+/// when the mistake is disabled.
 #[cfg(madsim)]
 #[must_use]
 pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
@@ -365,7 +366,7 @@ mod tests {
     #[test]
     fn a_missed_mistake_fails_the_bank() {
         let effort = Effort { starts: 3, seeds_max: 2, ..Effort::quick_half(1, 2) };
-        // One search of three finds it, so the median search fails.
+        // Only one of the three searches finds the mistake, so the median search counts as failed.
         let bank = run_bank(&effort, |_, seed| (seed == 1).then(|| "keys".to_owned()), |_| {});
         assert!(!bank.all_found() && bank.rows.iter().all(|row| row.median().is_none()));
         assert!(bank.to_string().contains("not found"), "{bank}");

@@ -1,6 +1,6 @@
 //! Generates an encoder for each request type of the API, because the simulated transport passes
-//! requests as `dyn Any`. The calls come from the API's descriptors, so there is no list to
-//! maintain.
+//! requests as `dyn Any`. The script reads the list of RPCs from the API's descriptors, so nobody
+//! has to maintain that list.
 
 #[cfg(not(madsim))]
 fn main() {}

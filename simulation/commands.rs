@@ -1,4 +1,4 @@
-//! Runs the command that the arguments name.
+//! Runs the command selected by the command-line arguments.
 
 use std::{
     fs,
@@ -29,12 +29,12 @@ use ringfence_simulation::{
 
 use crate::Arguments;
 
-/// Maximum number of candidate schedules that shrinking runs.
+/// Maximum number of candidate schedules to try while shrinking a failure.
 const SHRINK_TRIES_MAX: u32 = 2000;
 /// The interval between progress lines when the output isn't a terminal.
 const SAY_EVERY: Duration = Duration::from_secs(15);
 
-/// Runs the command that the arguments name, and returns its exit code.
+/// Runs the command selected by the arguments, and returns the exit code.
 pub fn work(arguments: &Arguments) -> ExitCode {
     let options = match options(arguments) {
         Ok(options) => options,
@@ -54,7 +54,7 @@ pub fn work(arguments: &Arguments) -> ExitCode {
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs a scenario for each seed, until one fails.
+/// Runs a scenario for each seed, until a seed fails.
 fn scenario(arguments: &Arguments) -> bool {
     let name = arguments.scenario.as_deref().unwrap_or_default();
     let Some(scenario) = scenarios::by_name(name) else {
@@ -75,7 +75,8 @@ fn scenario(arguments: &Arguments) -> bool {
     true
 }
 
-/// Searches for each planted mistake, and prints its result as soon as it is known.
+/// Searches for each planted mistake, and prints the result of each search as soon as the search
+/// ends.
 fn bug_bank(arguments: &Arguments) -> bool {
     let jobs = jobs(arguments);
     let is_blind = arguments.bug_bank.as_deref() == Some("blind");
@@ -126,7 +127,7 @@ fn read(path: &Path) -> Result<Schedule, String> {
     text.parse().map_err(|why| format!("{}: {why}", path.display()))
 }
 
-/// Returns the arguments that determine a run, apart from its seed.
+/// Returns the command-line arguments, other than the seed, that are needed to reproduce a run.
 fn depends_on(arguments: &Arguments) -> Vec<String> {
     let mut words = Vec::new();
     if let Some(profile) = arguments.profile {
@@ -144,7 +145,7 @@ fn depends_on(arguments: &Arguments) -> Vec<String> {
     words
 }
 
-/// Describes a seed's failure, with the command that repeats it.
+/// Describes a seed's failure, with the command that reproduces the failure.
 fn failed(outcome: &Outcome, arguments: &Arguments) -> String {
     let seed = outcome.schedule.seed;
     let mut text = failure_text(&outcome.history, seed, &outcome.verdict, &depends_on(arguments).join(" "));
@@ -242,7 +243,7 @@ fn many(arguments: &Arguments, options: &Options) -> bool {
     totals.failed == 0 && missed.is_none() && written
 }
 
-/// Shows progress: a bar on a terminal, otherwise a line at intervals.
+/// Shows progress: a bar on a terminal, otherwise one line of text at regular intervals.
 struct Progress {
     bar: ProgressBar,
     begun: Instant,

@@ -18,11 +18,11 @@ pub struct Difference {
     pub second: Option<String>,
 }
 
-/// Runs this program twice with a seed's arguments. Returns the traces' length if they are equal,
-/// else their first difference.
+/// Runs the same seed in two child processes, and compares their traces. Returns the number of
+/// lines if the traces are equal, and otherwise the first difference.
 ///
 /// # Errors
-/// A process can't be run, or a trace can't be read.
+/// If a process can't be run, or a trace can't be read.
 pub fn compare(seed: u64, arguments: &[String]) -> io::Result<Result<u64, Difference>> {
     let paths = ["first", "second"].map(|which| file(seed, which));
     let ran = both(seed, arguments, &paths).and_then(|()| first_difference(&paths[0], &paths[1]));

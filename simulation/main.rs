@@ -29,11 +29,11 @@ struct Arguments {
     /// Run this many seeds in parallel. The default is the number of processors.
     #[arg(long, value_name = "JOBS")]
     jobs: Option<usize>,
-    /// Draw all faults from this profile: see --list. Without it, the seed chooses: any forty
-    /// consecutive seeds have every profile, and 17 of them `default`.
+    /// Draw all faults from this profile: see --list. By default the seed determines the profile:
+    /// any forty consecutive seeds cover every profile, and 17 of the forty use `default`.
     #[arg(long, value_name = "PROFILE", value_parser = profile)]
     profile: Option<Profile>,
-    /// Simulated seconds with faults.
+    /// Inject faults for this many simulated seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
     /// Run this seed.
@@ -48,7 +48,7 @@ struct Arguments {
     /// Find the fewest faults with which this seed still fails.
     #[arg(long, value_name = "SEED", conflicts_with_all = ["seeds", "from", "seed"])]
     shrink: Option<u64>,
-    /// Run the faults of this file; with --shrink, shrink them.
+    /// Inject the faults listed in this file. With --shrink, shrink that list instead.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "from"])]
     schedule: Option<PathBuf>,
     /// Print the faults of this seed, in the format of --schedule.
@@ -66,13 +66,14 @@ struct Arguments {
     /// Leave out one technique, to see which mistakes need it.
     #[arg(long, value_name = "TECHNIQUE", conflicts_with_all = ["print_schedule", "scenario"])]
     without: Option<Technique>,
-    /// Enable each mistake in turn, and count the seeds until a checker finds it. `whole` tries all
-    /// mistakes, and `quick` those that a few seeds find. `blind` leaves out the technique that a
-    /// mistake needs, and passes if none is found. --bug selects one mistake, and --seeds limits
-    /// each search.
+    /// Enable each planted mistake in turn, and count the seeds until a checker finds it. `whole`
+    /// tries all mistakes. `quick` tries only the mistakes that take few seeds to find. `blind`
+    /// disables the technique that each mistake needs, and passes if no mistake is found. --bug
+    /// selects one mistake, and --seeds limits the length of each search.
     #[arg(long, value_name = "PART", num_args = 0..=1, default_missing_value = "whole", value_parser = ["whole", "quick", "blind"])]
     bug_bank: Option<String>,
-    /// Search from this many first seeds. The default is 5 for the whole bank, else 1.
+    /// Search for each mistake this many times, each time from a different first seed. The default
+    /// is 5 for the whole bank, else 1.
     #[arg(long, value_name = "STARTS", requires = "bug_bank")]
     starts: Option<u32>,
     /// Print one line of JSON for each seed, and the totals in the last line.

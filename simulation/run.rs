@@ -1,9 +1,10 @@
 //! Runs one seed in one world, in phases:
 //!
 //! 1. The clients work while faults strike the cluster.
-//! 2. A majority is repaired, and every operation must then work.
-//! 3. The other servers are repaired, and all must reach the same state.
-//! 4. In some seeds, a majority loses its disks. The cluster must then refuse to work.
+//! 2. A majority of the servers is repaired, and every operation must then work.
+//! 3. The other servers are repaired, and all servers must reach the same state.
+//! 4. In some seeds, a majority of the servers then lose their disks. The cluster must then refuse
+//!    to work.
 
 use std::{
     cell::RefCell,
@@ -37,14 +38,15 @@ use crate::{
 
 /// A world that still runs this long after its last fault counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(900);
-/// Maximum real time for a world. It catches worlds whose simulated time has stopped, such as in a
-/// busy loop. A world normally takes a few seconds.
+/// Maximum real time for a world. The limit catches a world whose simulated time no longer
+/// advances, for example because of a busy loop. A world normally takes a few seconds.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 /// Maximum time for each kind of operation once a majority is repaired.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum time for all members to reach the same state once everything is repaired.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
-/// The time for which a cluster is observed after a majority has lost its disks.
+/// How long to check that a cluster refuses to work after a majority of its servers have lost their
+/// disks.
 const WAITS_FOR: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(250);
 /// Stack size of a world's thread. Nested futures need a deep stack.
@@ -55,19 +57,19 @@ pub(crate) const STACK: usize = 16 << 20;
 pub struct Options {
     /// The profile from which the faults are drawn. `None` leaves the choice to the seed.
     pub profile: Option<Profile>,
-    /// Simulated seconds with faults.
+    /// For how many simulated seconds faults are injected.
     pub seconds: u32,
     /// The planted mistake to enable.
     pub bug: Option<Bug>,
     /// A technique to leave out.
     pub without: Option<Technique>,
-    /// The faults. `None` draws them from the seed.
+    /// The faults to inject. If `None`, they are generated from the seed.
     pub schedule: Option<Schedule>,
     /// Prints the trace to standard error.
     pub print: bool,
     /// Writes the trace to this file.
     pub trace_to: Option<PathBuf>,
-    /// Includes all debug messages in the trace. `print` and `trace_to` imply it.
+    /// Includes all debug messages in the trace. Setting `print` or `trace_to` also enables this.
     pub detail: bool,
 }
 
@@ -120,8 +122,8 @@ impl Outcome {
     }
 }
 
-/// Runs a seed on its own thread, because the order of std's hash maps is seeded once for each
-/// thread, and the switches for mistakes are also per thread.
+/// Runs a seed on a new thread. Each world needs its own thread, because std seeds the iteration
+/// order of hash maps once per thread, and planted mistakes are also enabled per thread.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     capture_panics();
@@ -163,7 +165,8 @@ fn nothing(schedule: Schedule, why: &str) -> Outcome {
     }
 }
 
-/// Builds the outcome of a world that ran out of real time, from its history so far.
+/// Builds the outcome of a world that exceeded its real-time limit. Uses the history recorded so
+/// far.
 fn endless(schedule: Schedule, recorder: &Recorder, trace: &Trace) -> Outcome {
     let (moment, last) = trace.last();
     let at = nanoseconds(moment);
@@ -192,7 +195,7 @@ fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Installs a panic hook that saves the panics of worlds' threads for the report. Other panics are
+/// Installs a panic hook that saves any panic on a world's thread for the report. Other panics are
 /// printed as usual.
 fn capture_panics() {
     static ONCE: Once = Once::new();
@@ -236,7 +239,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.block_on(async { simulate(schedule, options.without, world_recorder).await })
         }))
     });
-    // After a panic the world hasn't returned its history, so it is taken from the recorder.
+    // After a panic the world hasn't returned its history, so take the history from the recorder.
     let panicked = PANIC.take();
     let (history, wrong) = match ended {
         Ok(ended) => ended,
@@ -335,8 +338,8 @@ async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Rec
     faults.end();
     info!("no more faults");
     let core: Vec<u64> = if schedule.profile == Profile::Lies {
-        // Repair all servers, since a repaired majority couldn't work if it included the member
-        // whose state differs.
+        // Repair all servers, not only a majority. A bare majority couldn't work if it included the
+        // member whose state has diverged.
         faults.mend_all().await;
         world.servers()
     } else {
@@ -382,12 +385,13 @@ async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Rec
 }
 
 /// Empties the disks of a majority of the voters. The cluster must then wait for an operator, since
-/// it may have lost acknowledged writes. If it doesn't wait, returns a description of what it did.
+/// it may have lost acknowledged writes. If the cluster doesn't wait, returns a description of its
+/// behaviour.
 async fn lose_majority(world: &World, voters: &BTreeSet<u64>) -> Option<String> {
     let first = (world.plan().seed / 5) as usize % voters.len().max(1);
     let lost: Vec<u64> = voters.iter().copied().cycle().skip(first).take(voters.len() / 2 + 1).collect();
-    // Skip the test if all founders would lose their disks. They couldn't know of the members that
-    // joined later, and would found a new cluster.
+    // Skip the test if all founding members would lose their disks. They would forget the members
+    // that joined later, and would bootstrap a new cluster.
     if (1..=u64::from(world.plan().servers)).all(|founder| lost.contains(&founder)) {
         return None;
     }

@@ -1,41 +1,42 @@
-//! The workloads, faults and checkers that exist for mistakes which nothing else finds.
+//! A *technique* is a workload, fault or checker that exists to find specific planted mistakes.
 //!
-//! A run can leave one technique out. The bug bank does that to show that each technique is needed:
-//! without it, nothing else may find its mistakes.
+//! A run can disable one technique. The bug bank uses that to show that each technique is needed:
+//! with the technique disabled, the rest of the simulation must not find those mistakes.
 
 use ringfence_probes::{Bug, hooks::Happening};
 
 use crate::schedule::{Schedule, When};
 
-/// A way to find mistakes. For a rare moment, the technique includes both its workers and its
-/// faults.
+/// A way to find mistakes. A technique that targets a rare situation includes both the workers that
+/// provoke the situation and the faults that hit it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Technique {
-    /// A waiter watches the claim just before its own.
+    /// A waiter watches the claim that is directly ahead of it in the queue.
     Predecessors,
-    /// Leaders change their values through etcd's API while observers listen.
+    /// Election leaders change their values through etcd's API while observers listen.
     Proclaims,
     /// A user retries numbered writes while its permission to write is granted and revoked.
     Repeater,
     /// A user tries to use another user's session.
     Intruder,
-    /// A full state refuses parts of a burst of writes.
+    /// The state reaches its memory limit during a burst of writes, and refuses some of them.
     FullState,
     /// A follower with waiters or slow watches falls behind.
     FallingBehind,
-    /// Watches get revisions in small parts with gaps, and their streams break in the gaps.
+    /// A revision is sent to watchers in small parts, with pauses in between, and the watch streams
+    /// break during those pauses.
     SmallParts,
-    /// The cluster has no leader after a numbered write has lost its answer.
+    /// The answer to a numbered write is lost, and the cluster then has no leader for a while.
     NoLeader,
     /// A leader is cut off and returns in the same term, and a checker verifies its timestamps.
     LeaderReturns,
     /// A read follows a write immediately, while the quorum's confirmations of reads are delayed.
     SlowConfirmations,
-    /// A lock request arrives after the release.
+    /// A delayed request for a lock arrives after the client has already released that lock.
     LateRequests,
-    /// Workers read the oldest revision, on members and in backups.
+    /// Workers read the oldest revision that isn't compacted, both from members and from backups.
     OldestRevision,
-    /// A renewal arrives at its session's deadline.
+    /// A renewal arrives exactly at its session's deadline.
     LastRenewals,
     /// The checker `told_in_time`.
     ToldInTime,
@@ -46,7 +47,8 @@ pub enum Technique {
 }
 
 impl Technique {
-    /// Returns the technique without which this mistake isn't found, if there is one.
+    /// Returns the technique that is needed to find this mistake, or `None` if no special technique
+    /// is needed.
     #[must_use]
     pub fn needed_for(bug: Bug) -> Option<Self> {
         Some(match bug {

@@ -28,14 +28,14 @@ use crate::{
 /// The prefixes of the targets whose events the trace includes.
 const TARGETS: [&str; 2] = ["ringfence", "openraft"];
 
-/// The destination of the lines, in addition to the hash.
+/// Where the trace's lines are written. They are hashed in any case.
 pub enum To {
     Nowhere,
     Stderr,
     File(Mutex<BufWriter<File>>),
 }
 
-/// A handle to a growing trace. Clones share it.
+/// A handle to a growing trace. All clones refer to the same trace.
 #[derive(Clone)]
 pub struct Trace {
     inner: Arc<Inner>,
@@ -55,8 +55,8 @@ struct Inner {
 }
 
 impl Trace {
-    /// Creates an empty trace. With `detail` it includes all debug messages. Without, it has our
-    /// info messages and all warnings, which is much faster.
+    /// Creates an empty trace. If `detail` is true, the trace includes all debug messages.
+    /// Otherwise it includes only Ringfence's info messages and all warnings, which is much faster.
     #[must_use]
     pub fn new(to: To, detail: bool) -> Self {
         let inner = Inner {
@@ -115,7 +115,7 @@ impl Trace {
         match &self.inner.to {
             To::Nowhere => {}
             To::Stderr => eprintln!("{line}"),
-            // Ignore a failed write. It shows as a truncated file.
+            // Ignore a failed write. The user will notice that the file is truncated.
             To::File(file) => {
                 let mut file = file.lock().unwrap_or_else(PoisonError::into_inner);
                 let _ = writeln!(file, "{line}");

@@ -1,8 +1,9 @@
-//! No two ready members have different histories for longer than two seconds, and a second cluster
-//! never follows a leader of the first. This holds even if a disk loses data that it has synced.
+//! Two members that both report ready never have diverging histories for longer than two seconds.
+//! Also, a second cluster never follows a leader of the first cluster. Both guarantees hold even if
+//! a disk loses synced data.
 //!
-//! A member that is merely behind has the same history. Slow links and lost messages extend the
-//! bound, since members must exchange their hashes.
+//! A member that only lags behind doesn't count as diverging. Slow links and lost messages extend
+//! the two seconds, since members detect divergence by exchanging their state hashes.
 
 use std::collections::BTreeMap;
 
@@ -70,7 +71,7 @@ fn events(history: &History) -> Vec<(Time, Server, Event)> {
     events
 }
 
-/// Maps each point to its parent: the point of a replica just before it applied that entry.
+/// Maps each point to its parent: the point that the same replica had reached one entry earlier.
 struct Lineage(BTreeMap<Point, Point>);
 
 impl Lineage {
@@ -109,8 +110,9 @@ mod tests {
 
     const SECOND: Time = 1_000_000_000;
 
-    /// Builds a history in which servers 1 and 2 apply entries with these hashes, one each second.
-    /// Server 1 is always ready, and server 2 until the second `ready_until`.
+    /// Builds a history in which server 1 applies entries with the hashes `first`, and server 2
+    /// with the hashes `second`, at one entry per second. Server 1 is always ready. Server 2 is
+    /// ready for the first `ready_until` seconds.
     fn members(first: &[u64], second: &[u64], ready_until: u64) -> History {
         let mut history = History { end: 20 * SECOND, ..calls(Vec::new()) };
         for (server, hashes) in [(1, first), (2, second), (3, &[7, 8, 9])] {

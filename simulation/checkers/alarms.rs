@@ -1,9 +1,11 @@
-//! While the assumptions of the guarantees hold, no member is quarantined, differs from its leader,
-//! or loses entries that it has acknowledged. Members report another cluster only if there is one.
+//! As long as all faults are of kinds that the guarantees cover, no member is quarantined, diverges
+//! from its leader, or loses entries that it has acknowledged. A member raises the alarm about a
+//! second cluster only if such a cluster exists.
 
 use super::{Findings, facts::Facts};
 
-/// The alarms that only a fault outside the guarantees, such as a rolled-back disk, can cause.
+/// Alarms that must never be raised, unless there was a fault that the guarantees don't cover, such
+/// as a rolled-back disk.
 const NEVER: [&str; 3] = ["quarantined", "differs", "log_reverted"];
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {

@@ -1,10 +1,11 @@
-//! A client never reports a numbered put as refused while an earlier attempt may still take effect.
-//! A numbered put carries a session and a sequence number, so that retries are recognized.
+//! A client never reports a numbered put as refused while an earlier attempt of that put may still
+//! take effect. A numbered put carries a session and a sequence number, so that the cluster
+//! recognizes retries.
 //!
-//! The state doesn't remember refusals of the workload's puts, because they depend only on the
-//! condition of the session or the cluster at that moment. A refused retry therefore says nothing
-//! about an earlier, unanswered attempt. This checker flags the report even if that attempt never
-//! arrives.
+//! The state machine doesn't store refusals of the workload's puts, because those refusals depend
+//! only on the momentary condition of the session or the cluster. So even if a retry is refused, an
+//! earlier, unanswered attempt may still succeed. This checker counts such a reported refusal as a
+//! violation, even if the earlier attempt never reaches the cluster.
 
 use super::{
     Findings,

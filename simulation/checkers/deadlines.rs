@@ -1,7 +1,8 @@
-//! By the state's clock, a session ends in the first entry at or after its deadline, one TTL after
-//! its last renewal. An acknowledged renewal happened.
+//! A session expires in the first log entry at or after its deadline. The deadline is one TTL after
+//! the session's last renewal. Also, every acknowledged renewal is in the log.
 //!
-//! The check uses only the state's clock, so clock drift and message delays don't affect it.
+//! All times are read from the state's clock, so clock drift and message delays don't affect the
+//! check.
 
 use std::collections::BTreeMap;
 
@@ -73,8 +74,8 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Builds a history with a session whose TTL is 1000 ms. It is opened at 0 ms, renewed at 500
-    /// ms, and expires at `ended`.
+    /// Builds a history with a session whose TTL is 1000 ms. The session is opened at 0 ms, is
+    /// renewed at 500 ms, and expires at `ended` ms.
     fn session(ended: u64) -> History {
         let mut history = calls(vec![]);
         let entry = |clock_ms, entry| (clock_ms, Entry { clock_ms: Some(clock_ms), ..entry });

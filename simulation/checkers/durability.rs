@@ -16,7 +16,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     last(facts, findings);
 }
 
-/// Describes an acknowledged write of this call that the log lacks.
+/// If this call's write was acknowledged but is missing from the log, returns a description of the
+/// lost write.
 fn missing(facts: &Facts<'_>, call: &Call) -> Option<String> {
     let Ended::Ok(answer) = &call.ended else { return None };
     let revision = answer.made()?;

@@ -1,5 +1,5 @@
-//! An observer of an election receives the leader and value that belong to the revision in the
-//! report. Its revisions never go back.
+//! Each notification to an election's observer has the leader and the value that were current at
+//! the notification's revision. The revisions that an observer receives never decrease.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +40,9 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Builds a history in which sessions 1 and 2 campaign, and session 1 resigns in revision 3. An
-    /// observer receives these pairs of a leader's token and a revision.
+    /// Builds a history in which sessions 1 and 2 campaign, and session 1 resigns in revision 3.
+    /// `told` lists the notifications that an observer receives, each as the leader's token and a
+    /// revision.
     fn observed(told: &[(Option<u64>, u64)]) -> History {
         let mut history = calls(vec![]);
         let first = claims("e", 1, 1, Mode::Exclusive, true);

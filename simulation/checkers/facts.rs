@@ -13,7 +13,7 @@ pub(crate) struct Claim<'a> {
     pub session: u64,
     /// The claim's key, if the log has it.
     pub key: Option<&'a str>,
-    /// The claim's mode, if the log or a call states it.
+    /// The claim's mode, if the log or a call specifies the mode.
     pub mode: Option<Mode>,
     /// The index of the entry that made the claim an owner.
     pub granted: Option<u64>,
@@ -32,18 +32,18 @@ pub(crate) struct ClockStop {
     pub until: Time,
 }
 
-/// The clock counts as stopped after this long. While sessions exist, a leader advances it with a
-/// timestamped entry each second.
+/// The clock counts as stopped if it doesn't advance for this long. While sessions exist, the
+/// leader advances the clock with a timestamped entry each second.
 const CLOCK_STANDS_MIN: Time = 1_500_000_000;
 
 pub(crate) struct Facts<'a> {
     pub history: &'a History,
     /// The time at which any replica first applied each entry.
     applied: BTreeMap<u64, Time>,
-    /// The same times as in `applied`, except those that `fill_granted` infers from the grants that
-    /// clients received.
+    /// Like `applied`, but only the times that replicas reported. Omits the times that
+    /// `fill_granted` infers.
     told: BTreeMap<u64, Time>,
-    /// All versions in the order of the log, with the index of their entry.
+    /// All versions of all keys in log order, each with the index of the entry that wrote it.
     pub versions: Vec<(u64, &'a Version)>,
     /// The versions of each key, oldest first.
     pub by_key: BTreeMap<&'a str, Vec<&'a Version>>,
@@ -51,7 +51,8 @@ pub(crate) struct Facts<'a> {
     pub made_in: BTreeMap<u64, u64>,
     /// The claims, by token.
     pub claims: BTreeMap<u64, Claim<'a>>,
-    /// Pairs of a time and the newest applied revision from that time on. Both values grow.
+    /// The newest applied revision over time, as pairs of a time and a revision. Times and
+    /// revisions both ascend.
     newest: Vec<(Time, u64)>,
 }
 
@@ -92,8 +93,8 @@ impl<'a> Facts<'a> {
         facts
     }
 
-    /// Infers apply times where no replica reports them. If a client received a grant, the granting
-    /// entry and all earlier entries had been applied.
+    /// Infers when entries were applied, if no replica reported it. When a client received a grant,
+    /// the granting entry and all earlier entries must already have been applied.
     fn fill_granted(&mut self) {
         if self.history.known.is_empty() {
             return;
@@ -150,8 +151,8 @@ impl<'a> Facts<'a> {
         self.fill_deletions();
     }
 
-    /// Finds each claim's key, and the revision that deleted it. The key lies under the lock's
-    /// name, and was written in the revision that equals the claim's token.
+    /// Finds each claim's key, and the revision that deleted the key. The key has the lock's name
+    /// as its prefix, and was written in the revision that equals the claim's token.
     fn fill_deletions(&mut self) {
         let mut key_of = BTreeMap::new();
         for (_, version) in &self.versions {
@@ -181,25 +182,26 @@ impl<'a> Facts<'a> {
         self.applied.get(&index).copied()
     }
 
-    /// Returns when an entry was first applied, or the world's end if that is unknown.
+    /// Returns the time at which an entry was first applied. If that is unknown, returns the end
+    /// time of the simulation.
     pub fn shown_at(&self, index: u64) -> Time {
         self.applied_at(index).unwrap_or(self.history.end)
     }
 
-    /// Returns a time by which the entry `ended` had removed its claims, or the world's end if that
-    /// is unknown. Times inferred from grants aren't used, since a client may have received its
-    /// grant too early.
+    /// Returns a time by which the entry with index `ended` had removed its claims. If that is
+    /// unknown, returns the end time of the simulation. Ignores times inferred from grants, since a
+    /// bug may have given a client its grant too early.
     pub fn gone_at(&self, ended: u64) -> Time {
         self.told.get(&ended).copied().unwrap_or(self.history.end)
     }
 
-    /// Moments at which entries were first applied, in the order of the log.
+    /// Returns each entry's index and the time at which the entry was first applied, in log order.
     pub fn applications(&self) -> impl Iterator<Item = (u64, Time)> + '_ {
         self.applied.iter().map(|(index, at)| (*index, *at))
     }
 
     /// Returns the newest revision that any replica had applied at this time, or `None` if the
-    /// history has no such times.
+    /// history doesn't record when entries were applied.
     pub fn newest_at(&self, at: Time) -> Option<u64> {
         if self.newest.is_empty() {
             return None;
@@ -208,8 +210,9 @@ impl<'a> Facts<'a> {
         Some(behind.checked_sub(1).map_or(0, |last| self.newest[last].1))
     }
 
-    /// Returns the longest period in this interval in which the state's clock stood still although
-    /// entries were applied. Returns `None` if the clock kept running, or if no replica reports it.
+    /// Returns the longest period between `from` and `to` during which the state's clock stood
+    /// still although entries were applied. Returns `None` if the clock kept running, or if no
+    /// replica reports the clock.
     pub fn clock_stood(&self, from: Time, to: Time) -> Option<ClockStop> {
         let mut longest: Option<ClockStop> = None;
         let mut stop: Option<ClockStop> = None;
@@ -241,9 +244,10 @@ impl<'a> Facts<'a> {
         leaders.max_by_key(|led| led.term).map(|led| led.server)
     }
 
-    /// Returns the revision of the final read of the keyspace. Watchers that stayed to the end
-    /// waited for this revision, but not for later ones. Those can exist, because a server that
-    /// waited for a leader may still propose a write whose caller has given up.
+    /// Returns the revision at which the final read of the keyspace happened. Watchers that were
+    /// still open at the end waited for this revision, but not for later revisions. Later revisions
+    /// can exist, because a server that was waiting for a leader may still propose a write whose
+    /// caller has given up.
     pub fn last_revision(&self) -> u64 {
         match self.history.last_revision {
             0 => u64::MAX,
@@ -251,7 +255,7 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The value of a key at a revision, with the revision of that version.
+    /// Returns the value that a key had at `revision`, and the revision that wrote this value.
     pub fn value_at(&self, key: &str, revision: u64) -> Option<(&'a str, u64)> {
         let versions = self.by_key.get(key)?;
         let behind = versions.partition_point(|version| version.revision <= revision);
@@ -259,8 +263,8 @@ impl<'a> Facts<'a> {
         Some((version.value.as_deref()?, version.revision))
     }
 
-    /// Returns the token of an election's leader at a revision, which is the oldest claim that
-    /// exists then.
+    /// Returns the token of an election's leader at `revision`. The leader is the oldest claim that
+    /// exists at that revision.
     pub fn elected_at(&self, election: &str, revision: u64) -> Option<u64> {
         let is_there = |claim: &Claim<'_>| claim.deleted.is_none_or(|deleted| deleted > revision);
         let mut there = self.claims.range(..=revision).filter(|(_, claim)| claim.name == election && is_there(claim));
@@ -272,7 +276,8 @@ impl<'a> Facts<'a> {
         Some(self.value_at(self.claims.get(&token)?.key?, revision)?.0)
     }
 
-    /// Returns the highest revision to which a call that began by this time may have compacted.
+    /// Returns an upper bound for the compacted revision at time `at`, based on the compaction
+    /// calls that had begun by then.
     pub fn compacted_by(&self, at: Time) -> u64 {
         let calls =
             self.history.calls.iter().filter(|call| call.start <= at && !matches!(call.ended, Ended::Refused(_)));
@@ -283,7 +288,7 @@ impl<'a> Facts<'a> {
         revisions.max().unwrap_or_default()
     }
 
-    /// All keys with a prefix that have ever been written, in order.
+    /// Returns, in sorted order, every key that starts with `prefix` and was ever written.
     pub fn keys_under<'s>(&'s self, prefix: &'s str) -> impl Iterator<Item = &'a str> + 's {
         self.by_key
             .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
@@ -292,12 +297,12 @@ impl<'a> Facts<'a> {
     }
 }
 
-/// Returns true if the key lies below the lock's name.
+/// Returns true if the key starts with the lock's name and a slash.
 fn under(key: &str, name: &str) -> bool {
     key.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// Acquisitions that were answered, with their tokens.
+/// Returns the successful acquire calls, each with the token that it received.
 pub(super) fn acquired(history: &History) -> impl Iterator<Item = (&Call, u64)> {
     history.calls.iter().filter_map(|call| match (&call.action, &call.ended) {
         (Action::Acquire { .. }, Ended::Ok(Answer::Token { token })) => Some((call, *token)),

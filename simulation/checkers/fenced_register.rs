@@ -1,6 +1,7 @@
-//! Fenced data never goes back. A fenced register outside the cluster accepts only granted tokens,
-//! and none lower than an earlier one. A transaction that a token guards succeeds only while that
-//! token owns its lock.
+//! Data protected by fencing tokens is never overwritten with an older token. A fenced register
+//! outside the cluster accepts only tokens that were granted, and never a token lower than one it
+//! has already accepted. A transaction guarded by a token succeeds only while that token's claim
+//! owns the lock.
 
 use std::collections::BTreeMap;
 
@@ -41,8 +42,8 @@ fn register(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Checks the transactions that are guarded by the comparison `holds`. An unanswered transaction is
-/// found in the log by the value that it writes.
+/// Checks the transactions that are guarded by the comparison `holds`. To find an unanswered
+/// transaction in the log, searches for the value that the transaction writes.
 fn transactions(facts: &Facts<'_>, findings: &mut Findings) {
     let mut made: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     for (index, version) in &facts.versions {

@@ -19,8 +19,9 @@ pub const NO_PANIC: &str = "no panic";
 pub const SCENARIO: &str = "scenario";
 
 impl Broken {
-    /// Returns the violation's sort key for a report: a panic comes first, and the rest by time. A
-    /// panic cuts the history short, so the checkers' other findings may be false.
+    /// Returns the violation's sort key for a report: a panic comes first, and the other violations
+    /// follow in order of time. A panic cuts the history short, so the checkers' other findings may
+    /// be false.
     #[must_use]
     pub fn rank(&self) -> (bool, Time) {
         (self.checker != NO_PANIC, self.at)
@@ -44,7 +45,7 @@ impl Findings {
         self.broken.push(Broken { checker: self.checker, at, what: what.into() });
     }
 
-    /// Reports a part that the checker couldn't decide.
+    /// Reports that the checker couldn't decide whether some part of the history is correct.
     pub fn unknown(&mut self, why: impl Into<String>) {
         self.unknown.push(why.into());
     }

@@ -106,7 +106,8 @@ pub(super) fn calls(mut calls: Vec<Call>) -> History {
     History { calls, end: 1_000_000_000_000, clocks_within_allowance: true, ..History::default() }
 }
 
-/// Puts these entries into the log, starting at index 1. Server 1 applies each at the given time.
+/// Puts these entries into the log, starting at index 1. Server 1 applies each entry at the time
+/// that is paired with it.
 pub(super) fn log(history: &mut History, entries: Vec<(Time, Entry)>) {
     let mut revision = 0;
     for (index, (at, entry)) in (1..).zip(entries) {
@@ -126,8 +127,8 @@ fn owned((name, session, token): &(&str, u64, u64)) -> (String, u64, u64) {
     ((*name).into(), *session, *token)
 }
 
-/// Builds an entry that grants some claims and ends others. Each claim is a lock, a session and a
-/// token.
+/// Builds an entry that grants some claims and removes others. Each claim is given as a lock's
+/// name, a session and a token.
 pub(super) fn moves(granted: &[(&str, u64, u64)], ended: &[(&str, u64, u64)]) -> Entry {
     Entry { granted: granted.iter().map(owned).collect(), ended: ended.iter().map(owned).collect(), ..Entry::default() }
 }
@@ -142,7 +143,8 @@ pub(super) fn claims(lock: &str, session: u64, token: u64, mode: Mode, granted: 
     entry
 }
 
-/// Builds an entry that ends a claim, deletes its key, and grants the claims in `granted`.
+/// Builds an entry that removes a claim, deletes the claim's key, and grants the claims in
+/// `granted`.
 pub(super) fn leaves(lock: &str, session: u64, token: u64, revision: u64, granted: &[(&str, u64, u64)]) -> Entry {
     let mut entry = moves(granted, &[(lock, session, token)]);
     entry.changes.push(version(revision, &key(lock, session), None));

@@ -1,11 +1,15 @@
-//! A session never ends before its TTL has passed since its last acknowledged renewal was sent, and
-//! it ends no later than the stated bound.
+//! A session lives for at least one TTL after the client sent its last acknowledged renewal.
+//! Without further renewals, the session expires within an upper bound.
 //!
-//! The bound is TTL + time without a leader + one renewal window + one tick, and up to a second for
-//! each change of leader. Time without a leader is the longer of two measures: the time in which no
-//! server was seen to lead, and the gaps of more than a second between applied entries. A working
-//! leader writes a timestamped entry each second while there are sessions. The bound also allows
-//! for slow links, slow disks and lost messages, which delay the entry that ends a session.
+//! The bound is TTL + time without a leader + one renewal window + one tick, plus up to a second
+//! for each change of leader. Slow links, slow disks and lost messages extend the bound, because
+//! they delay the entry that expires the session.
+//!
+//! Time without a leader is measured in two ways, and the larger result counts:
+//!
+//! - The time during which no server was observed as leader.
+//! - The gaps of more than a second between applied entries. While sessions exist, a working leader
+//!   writes an entry each second.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +28,8 @@ const SLACK: Time = 1_000 * MS;
 /// An allowance for rounding, since the state's clock counts whole milliseconds.
 pub(super) const ROUNDING: Time = 2 * MS;
 
-/// Returns the earliest allowed end of each session: one TTL after its last acknowledged renewal
-/// was sent, as measured by the fastest clock.
+/// Returns the earliest time at which each session may expire: one TTL after its last acknowledged
+/// renewal was sent, as measured by the fastest clock.
 pub(super) fn lease_ends(history: &History) -> BTreeMap<u64, Time> {
     let mut ends: BTreeMap<u64, Time> = BTreeMap::new();
     for renewed in &history.renewals {
@@ -35,7 +39,8 @@ pub(super) fn lease_ends(history: &History) -> BTreeMap<u64, Time> {
     ends
 }
 
-/// Returns the earliest time at which any clock has measured `ttl_ms` since `from`.
+/// Returns the earliest time at which `ttl_ms` can have elapsed since `from`, as measured by the
+/// fastest clock.
 pub(super) fn earliest(history: &History, from: Time, ttl_ms: u64) -> Time {
     from.saturating_add(at_fastest(ttl_ms, history.drift_ppm_max)).saturating_sub(ROUNDING)
 }
@@ -92,8 +97,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !exact {
         return;
     }
-    // A session that never expired, and still holds claims at the end, may also have exceeded the
-    // bound.
+    // A session that never expired, and still holds claims at the end of the run, may also have
+    // exceeded the bound.
     let closed = closed(facts.history);
     for (session, from) in renewed.into_iter().filter(|(session, _)| !closed.contains_key(session)) {
         let Some(ttl_ms) = ttls.get(&session) else { continue };
@@ -106,9 +111,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if a retried request reopened the session after it expired in this entry, and the
-/// client got its first acknowledgement only after that. The client's lease then covers the
-/// reopened session, so the expiry wasn't early.
+/// Returns true if the session expired in the entry `expired_in`, a retried request then reopened
+/// it, and the client's first acknowledgement came only after the reopening. In that case the
+/// client's lease applies to the reopened session, so the expiry wasn't too early.
 fn was_reopened_before_ack(facts: &Facts<'_>, session: u64, expired_in: u64) -> bool {
     let mut later = facts.history.entries.range(expired_in..);
     let again = later.find(|(_, entry)| entry.alive.iter().any(|(id, _)| *id == session));
@@ -117,7 +122,7 @@ fn was_reopened_before_ack(facts: &Facts<'_>, session: u64, expired_in: u64) -> 
 }
 
 /// Reports a session that lived too long. If the state's clock stood still meanwhile, the report
-/// names that as the cause.
+/// names the stopped clock as the cause.
 fn late(facts: &Facts<'_>, (from, to): (Time, Time), at: Time, what: String, findings: &mut Findings) {
     let Some(stop) = facts.clock_stood(from, to) else {
         let went = facts.clock_at(from).zip(facts.clock_at(to)).map(|(before, after)| after.saturating_sub(before));
@@ -142,8 +147,8 @@ fn closed(history: &History) -> BTreeMap<u64, Time> {
     closing.collect()
 }
 
-/// Returns the latest allowed expiry of a session that was last renewed at `from`, and did expire
-/// at `at`.
+/// Returns the latest time at which a session was allowed to expire. The session was last renewed
+/// at `from`, and actually expired at `at`.
 pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time, ttl_ms: u64) -> Time {
     let history = facts.history;
     let ttl = at_slowest(ttl_ms, history.drift_ppm_max);
@@ -152,7 +157,7 @@ pub(super) fn latest(facts: &Facts<'_>, weather: &Weather, from: Time, at: Time,
     from + ttl + without + changes * STAMPS + WINDOW + SLACK + weather.delay(from, at)
 }
 
-/// Returns the time in this interval without an observed leader.
+/// Returns for how long between `from` and `to` no leader was observed.
 fn nobody_led(leaders: &[Led], from: Time, to: Time) -> Time {
     let mut terms: Vec<(Time, Time)> = leaders.iter().map(|led| (led.from, led.until)).collect();
     if terms.is_empty() {
@@ -175,8 +180,8 @@ mod tests {
 
     const SECOND: Time = 1_000_000_000;
 
-    /// Builds a history with a session whose TTL is 10 s. It is opened at 0 s, renewed at 3 s, and
-    /// expires in the second `expired`. The log gets an entry every half second.
+    /// Builds a history with a session whose TTL is 10 s. The session is opened at 0 s, is renewed
+    /// at 3 s, and expires at `expired` seconds. The log gets an entry every half second.
     fn session(expired: Option<u64>) -> History {
         let mut history = calls(vec![]);
         history.end = 60 * SECOND;
@@ -275,7 +280,7 @@ mod tests {
         let mut history = session(Some(20));
         history.leaders = vec![led(1, 0, 4), led(2, 10, 60)];
         accepts(check, &history);
-        // The same leader returns after it had lost its majority.
+        // Server 1 loses its majority, and later becomes leader again.
         history.leaders = vec![led(1, 0, 4), led(1, 10, 60)];
         accepts(check, &history);
         history.leaders = vec![led(1, 0, 4), led(2, 5, 60)];

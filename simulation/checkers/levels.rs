@@ -1,5 +1,6 @@
-//! The cluster's feature level never falls, and never exceeds the level that any voter supports. No
-//! entry needs a level above the cluster's, since older members couldn't read such an entry.
+//! The cluster's feature level never decreases, and is never higher than the lowest level that its
+//! voters support. No entry requires a higher feature level than the cluster has, since older
+//! members couldn't read such an entry.
 
 use super::Findings;
 use super::facts::Facts;
@@ -32,15 +33,16 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if the cluster's level exceeded the server's at that time. That happens to a server
-/// that joins while the level rises. It then exits, and names the version to install.
+/// Returns true if, at time `at`, the cluster's feature level was higher than the server supported.
+/// That can happen if the server joins while the level is being raised. The server then exits, with
+/// a message that names the version to install.
 pub(super) fn is_too_old(facts: &Facts<'_>, server: Server, at: Time) -> bool {
     let raised = facts.history.entries.iter().filter(|(index, _)| facts.shown_at(**index) <= at);
     let level = raised.filter_map(|(_, entry)| entry.level).max();
     understood(facts.history, server, at).is_some_and(|understood| level > Some(understood))
 }
 
-/// The voters after the newest membership change up to this entry.
+/// Returns the voters that are in effect at the entry `index`.
 fn voters(history: &History, index: u64) -> impl Iterator<Item = Server> + '_ {
     let last = history.voters.partition_point(|voters| voters.index <= index).checked_sub(1);
     last.into_iter().flat_map(|last| history.voters[last].groups.iter().flatten().copied())
@@ -57,8 +59,9 @@ mod tests {
     use super::check;
     use crate::history::*;
 
-    /// Builds a history with three voters. `starts` has the time, server and supported level of
-    /// each start, and `raised` the time and level of each entry that raises the level.
+    /// Builds a history with three voters. `starts` lists each server start as (time, server,
+    /// supported level). `raised` lists each entry that raises the cluster's level as (time, new
+    /// level).
     fn history(starts: &[(Time, Server, u32)], raised: &[(Time, u32)]) -> History {
         let levels = starts.iter().map(|&(at, server, level)| Level { at, server, level }).collect();
         let voters = vec![Voters { index: 0, groups: vec![vec![1, 2, 3]] }];

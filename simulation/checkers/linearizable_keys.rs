@@ -1,8 +1,9 @@
-//! Each key is linearizable: some order of its calls respects real time and explains every answer.
+//! Each key is linearizable: some order of the calls on that key respects real time and explains
+//! every answer.
 //!
 //! The checker ignores revisions and stale reads, and splits a transaction by key. An unanswered
-//! call may take effect at any time after its start, or never. If another call saw its value, it
-//! took effect before that call ended.
+//! call may take effect at any time after its start, or never. But if a reader saw the value of an
+//! unanswered write, that write took effect before the read ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ const OTHER: Value = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Op {
     Write(Value),
-    /// Writes the second value if the key has the first.
+    /// Compare-and-swap: writes the second value if the key currently has the first value.
     Swap(Value, Value),
     /// Observes that the key's value differs from this value.
     IsNot(Value),
@@ -89,7 +90,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let expected_values: BTreeSet<&str> = calls.iter().filter_map(expected).collect();
     let mut values: BTreeMap<&str, Value> = BTreeMap::new();
     let mut number = |value: &'_ str| -> Value {
-        // Only values that a call saw or expected need their own number.
+        // Only values that a call saw or expected need a number of their own. All other values
+        // share `OTHER`.
         let Some((known, _)) = seen.get_key_value(value) else {
             let Some(known) = expected_values.get(value) else { return OTHER };
             let next = u32::try_from(values.len()).unwrap_or(u32::MAX - 2) + 2;
@@ -115,7 +117,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// The calls about one key.
+/// The calls that read or write one key.
 #[derive(Default)]
 struct Gathered<'a> {
     calls: Vec<(Timed<Op>, &'a Call)>,
@@ -165,7 +167,7 @@ fn expected(call: &Call) -> Option<&str> {
     }
 }
 
-/// Returns the values that calls saw, each with the earliest end of such a call.
+/// Maps each value that a call saw to the earliest time at which a call that saw it ended.
 fn seen_by(calls: &[Call]) -> BTreeMap<&str, Time> {
     let mut seen: BTreeMap<&str, Time> = BTreeMap::new();
     let mut note = |value, end: Time| {
@@ -229,8 +231,8 @@ fn gather<'a>(
         }
         Action::Delete { key } => write(key, Op::Delete, Some(Op::Is(NONE)), None),
         Action::PutAll { pairs } => {
-            // The transaction is atomic, so a read of any of its values proves that all its writes
-            // took effect.
+            // The transaction is atomic, so if any call read one of the written values, all the
+            // transaction's writes took effect.
             let surely = pairs.iter().filter_map(|(_, value)| seen.get(value.as_str())).min().copied();
             for (key, value) in pairs {
                 write(key, Op::Write(number(value)), None, surely);
@@ -317,7 +319,7 @@ mod tests {
             call(2, 50, 60, get("k"), read(&x(), 0)),
         ]);
         rejects(check, &history, "client 2");
-        // An unanswered write is done once, not twice.
+        // An unanswered write may take effect once, but not twice.
         rejects(
             check,
             &calls(vec![

@@ -1,11 +1,14 @@
-//! Each lock is linearizable: some order of its calls respects real time and explains every answer.
+//! Each lock is linearizable: some order of the calls on that lock respects real time and explains
+//! every answer.
 //!
-//! The checker ignores revisions, and uses a token only as a claim's name. A claim becomes an owner
-//! once. It leaves by a release, by the closing of its session, or by expiry. A session may expire
-//! one TTL after its last acknowledged renewal was sent, or at any later time.
+//! The checker ignores revisions, and uses a token only to identify a claim. A claim becomes an
+//! owner at most once. It stops being an owner when it is released, or when its session is closed
+//! or expires. A session may expire one TTL after its last acknowledged renewal was sent, or at any
+//! later time.
 //!
-//! Many waiters and shared owners allow too many orders to try. So the search first tries the order
-//! of the log, and tries other orders only if the log's doesn't explain the answers.
+//! With many waiters and shared owners, there are too many orders to try them all. So the search
+//! first tries the order in the log, and tries other orders only if that order doesn't explain the
+//! answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,14 +23,14 @@ const STEPS_MAX: u64 = 1_000_000;
 
 #[derive(Clone, Debug)]
 enum Op {
-    /// The token becomes an owner, with its mode if a call states it.
+    /// The claim with this token becomes an owner. The mode is `None` if no call specifies it.
     Grant(u64, Option<Mode>),
     /// Removes these tokens from the owners. Tokens that aren't owners are ignored.
     Leave(BTreeSet<u64>),
     Owners(Vec<u64>),
     Owner(u64),
     NotOwner(u64),
-    /// Sets the number of permits. With `None`, the number that the claims state applies.
+    /// Sets the number of permits. `None` means that each claim's own number of permits applies.
     Permits(Option<u32>),
 }
 
@@ -50,14 +53,16 @@ type Owners = BTreeMap<u64, Option<Mode>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct State {
     owners: Owners,
-    /// The permits that a call has set, if any.
+    /// The number of permits, if a call has set it.
     permits: Option<u32>,
 }
 
 struct Lock {
-    /// The earliest time at which each claim may end without a call.
+    /// For each claim, the earliest time at which it may disappear without a recorded call, such as
+    /// by expiry.
     goes: BTreeMap<u64, Time>,
-    /// Permits that unanswered calls may have set, each with its call's start.
+    /// The numbers of permits that unanswered calls may have set, each with the start time of the
+    /// call.
     permits: Vec<(Time, Option<u32>)>,
 }
 
@@ -211,8 +216,8 @@ fn check_lock(
 }
 
 /// Returns true if there is a legal order in which claims are granted and ended at the times that
-/// the log shows. Fixing those times only narrows the choices that `model` and `ops` allow, so such
-/// an order is also legal for the full search.
+/// the log shows. Pinning those times only removes choices that `model` and `ops` allow, so the
+/// full search would accept such an order too.
 fn is_legal_as_logged(facts: &Facts<'_>, model: &Lock, ops: &[Timed<Op>]) -> bool {
     let mut narrowed = Vec::new();
     for timed in ops {
@@ -240,7 +245,8 @@ impl Claim {
     }
 }
 
-/// Returns all claims that calls saw as owners, with the interval of each grant.
+/// Returns all claims that calls saw as owners, each with the time interval in which it must have
+/// been granted.
 fn claims(calls: &[&Call]) -> BTreeMap<u64, Claim> {
     let mut claims: BTreeMap<u64, Claim> = BTreeMap::new();
     for call in calls {
@@ -414,7 +420,7 @@ mod tests {
         );
         accepts(check, &locks(vec![first(), call(1, 3, 4, Action::CloseSession { session: 1 }, done()), next()]));
         rejects(check, &locks(vec![first(), call(1, 3, 4, release("l", 1, 5), refused()), next()]), "no order");
-        // Another client sees the claim, although its own client got no answer.
+        // Another client sees the claim, although the client that made the claim got no answer.
         accepts(
             check,
             &locks(vec![
@@ -446,8 +452,8 @@ mod tests {
 
     #[test]
     fn many_readers_that_may_leave_at_any_time_are_decided_by_the_log() {
-        // No call made these claims, so they may end at any time. The two descriptions of the lock
-        // show forty different owners each.
+        // No recorded call made these claims, so they may end at any time. The lock is read twice,
+        // and each read shows a different set of forty owners.
         let tokens = |round: u64| (1..=40).map(move |n| round * 100 + n);
         let shown = |round| owners(&tokens(round).collect::<Vec<_>>(), 0);
         let mut history =

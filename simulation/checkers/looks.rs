@@ -1,5 +1,5 @@
-//! A read of locks and sessions shows the state at the revision that its answer names: the owners
-//! and waiters in order, and each session's keys.
+//! A read of locks and sessions shows the state at the revision given in its answer. That state
+//! includes the owners and waiters in order, and each session's keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,8 +30,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for (&index, entry) in &facts.history.entries {
         let revision = there.revision_after(entry);
         if revision > there.revision {
-            // No later entry has the previous revision, so reads at that revision that are still
-            // unmatched are wrong.
+            // This entry advances the revision. So any read at the previous revision that hasn't
+            // matched a state by now never will, and is wrong.
             report(shown.remove(&there.revision), &there, findings);
         }
         let changed = there.follow(facts, index, entry);
@@ -72,7 +72,7 @@ fn queue(owners: &[u64], waiters: &[u64]) -> Vec<String> {
     vec![format!("owners {owners:?}"), format!("waiters {waiters:?}")]
 }
 
-/// The locks, sessions and keys that result from the log.
+/// The locks, sessions and keys that result from replaying the log.
 #[derive(Default)]
 struct LogState<'a> {
     revision: u64,
@@ -145,7 +145,8 @@ impl<'a> LogState<'a> {
         }
     }
 
-    /// Returns a lock's tokens in order, each with a flag that is true for an owner.
+    /// Returns the tokens in a lock's queue, in order. The flag is true for each token that owns
+    /// the lock.
     fn queue(&self, lock: &str) -> impl Iterator<Item = (u64, bool)> + '_ {
         self.queues.0.get(lock).into_iter().flatten().map(|(token, (_, owns))| (*token, *owns))
     }

@@ -1,10 +1,10 @@
-//! The checkers of the guarantees, one in each file. Each checker reads a [`History`] and reports
-//! violations. Each has tests with handwritten histories: some that it must reject, and others that
-//! look strange but are correct.
+//! The checkers of the guarantees, one checker per file. Each checker reads a [`History`] and
+//! reports violations. Its tests use handwritten histories: bad histories that the checker must
+//! reject, and strange but correct histories that it must accept.
 //!
 //! To add a checker, write a file with the guarantee as its first sentence and a function `check`,
-//! and add a line to [`CHECKERS`]. [`facts`] and [`weather`] compute once the facts that several
-//! checkers need. [`search`] looks for a legal order of calls.
+//! and add a line to [`CHECKERS`]. [`facts`] and [`weather`] precompute data that several checkers
+//! need. [`search`] looks for a legal order of calls.
 
 mod agreement;
 mod alarms;
@@ -56,7 +56,8 @@ pub use findings::{Broken, NO_PANIC, SCENARIO};
 
 use crate::history::History;
 
-/// Maximum number of violations that a checker reports for one history. The first matters most.
+/// Maximum number of violations that a checker reports for one history. The first violation matters
+/// most, so a few are enough.
 const BROKEN_MAX: usize = 10;
 
 /// The results of all checkers for one history.
@@ -64,7 +65,8 @@ const BROKEN_MAX: usize = 10;
 pub struct Verdict {
     /// The violations, earliest first.
     pub broken: Vec<Broken>,
-    /// The checkers that couldn't decide a part, each with the reason.
+    /// The checkers that couldn't reach a verdict on some part of the history, each with the
+    /// reason.
     pub unknown: Vec<(&'static str, String)>,
 }
 
@@ -136,7 +138,8 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ),
 ];
 
-/// The checkers that still apply after a fault outside the guarantees, such as a rolled-back disk.
+/// The checkers that still apply after a fault that the guarantees don't cover, such as a
+/// rolled-back disk.
 const BEYOND_ASSUMPTIONS: [&str; 2] = ["agreement", "progress"];
 
 /// Describes the guarantee that a checker checks.

@@ -1,5 +1,6 @@
 //! The numbers of sequential names only grow, across all prefixes, snapshots and restarts. The
-//! state issues each number once, and the caller learns it.
+//! state machine issues each number only once, and the caller receives the number that was issued
+//! for its key.
 
 use std::collections::BTreeMap;
 

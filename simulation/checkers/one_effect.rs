@@ -1,5 +1,5 @@
-//! An acknowledged write takes effect exactly once, a refused one never, and an unanswered one at
-//! most once.
+//! An acknowledged write takes effect exactly once, a refused write never takes effect, and an
+//! unanswered write takes effect at most once.
 
 use std::collections::BTreeMap;
 
@@ -44,8 +44,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     deletions(facts, findings);
 }
 
-/// Returns the keys and values that a call may write. Other checkers decide whether it should have
-/// written them.
+/// Returns the keys and values that a call may write. Other checkers decide whether the call should
+/// have made these writes.
 fn perhaps(call: &Call) -> Vec<(&str, &str)> {
     match &call.action {
         Action::PutNext { prefix, value } => vec![(prefix, value)],
@@ -83,7 +83,7 @@ fn wrong(call: &Call, writes: &[(&str, &str)], by_value: &ByValue<'_>) -> Option
     }
 }
 
-/// Checks that every value of the workload's keys comes from a call.
+/// Checks that every value stored under the workload's keys was written by some call.
 fn from_nowhere(facts: &Facts<'_>, asked: &BTreeMap<&str, &str>, findings: &mut Findings) {
     let keys: std::collections::BTreeSet<&str> = asked.values().copied().collect();
     for (index, version) in &facts.versions {
@@ -96,7 +96,7 @@ fn from_nowhere(facts: &Facts<'_>, asked: &BTreeMap<&str, &str>, findings: &mut 
     }
 }
 
-/// Checks that each deletion belongs to exactly one call.
+/// Checks that each deletion was caused by exactly one call.
 fn deletions(facts: &Facts<'_>, findings: &mut Findings) {
     let mut asked: BTreeMap<&str, (Vec<u64>, usize)> = BTreeMap::new();
     for call in &facts.history.calls {

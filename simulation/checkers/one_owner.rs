@@ -1,7 +1,7 @@
-//! The log never shows conflicting owners of a lock. No client believes that it owns a lock after a
-//! conflicting claim was granted.
+//! The log never shows conflicting owners of a lock. Also, no client believes that it owns a lock
+//! after a conflicting claim was granted.
 //!
-//! The second guarantee needs clocks that drift by less than the allowance.
+//! The second guarantee holds only if clocks drift by less than the allowed maximum.
 
 use std::collections::BTreeMap;
 
@@ -18,8 +18,8 @@ type Owners = BTreeMap<u64, Option<Mode>>;
 #[derive(Default)]
 struct Lock {
     owners: Owners,
-    /// The entry and token of the last grant. `granted_alone` has those of the last grant that
-    /// wasn't shared.
+    /// The entry index and the token of the last grant. `granted_alone` is the same for the last
+    /// grant that wasn't in shared mode.
     granted: Option<(u64, u64)>,
     granted_alone: Option<(u64, u64)>,
     permits: Permits,
@@ -31,8 +31,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut locks: BTreeMap<&str, Lock> = BTreeMap::new();
     let mut beliefs: Vec<&Belief> = facts.history.beliefs.iter().collect();
     beliefs.sort_by_key(|belief| belief.at);
-    // Ignore an owner's beliefs once a forced release of its token has begun. The owner learns of
-    // that release late, or not at all.
+    // Once a forced release of a token has begun, ignore the owner's belief that it still holds the
+    // lock. The owner learns of a forced release late, or not at all.
     let taken: BTreeMap<u64, Time> = taken_away(facts.history.calls.iter().rev()).collect();
     beliefs.retain(|belief| taken.get(&belief.token).is_none_or(|from| belief.at < *from));
     let mut beliefs = beliefs.into_iter().filter(|_| facts.history.clocks_within_allowance).peekable();
@@ -94,7 +94,7 @@ fn share(owners: &Owners, permits: &Permits) -> bool {
     }
 }
 
-/// Returns the tokens of forced releases, each with its call's start.
+/// Returns each token that a call released by force, with the start time of that call.
 fn taken_away<'a>(calls: impl Iterator<Item = &'a Call>) -> impl Iterator<Item = (u64, Time)> {
     calls.filter_map(|call| match call.action {
         Action::ForceRelease { token, .. } => Some((token, call.start)),
@@ -223,8 +223,8 @@ mod tests {
         };
         accepts(check, &with(&[3]));
         rejects(check, &with(&[3, 2, 2]), "together");
-        // Lowering the permits removes no owner, and a claim in the same entry may have been
-        // granted before the change.
+        // Lowering the number of permits evicts no owner. Also, a claim in the same entry as the
+        // change may have been granted before the number was lowered.
         accepts(check, &with(&[3, 3, 1]));
         rejects(check, &with(&[3, 0, 0]), "together");
     }
@@ -234,10 +234,10 @@ mod tests {
         accepts(check, &believed(19, 1));
         accepts(check, &believed(20, 2));
         accepts(check, &believed(99, 2));
-        // The guarantee doesn't hold if clocks drift by more than the allowance.
+        // The guarantee doesn't hold if clocks drift by more than the allowed maximum.
         let wild = History { clocks_within_allowance: false, ..believed(30, 1) };
         accepts(check, &wild);
-        // The claim has ended, but no other one is granted yet.
+        // The claim has ended, but no other claim has been granted yet.
         let mut free = believed(30, 1);
         free.entries.get_mut(&3).unwrap().granted.clear();
         accepts(check, &free);

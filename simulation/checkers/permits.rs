@@ -1,12 +1,13 @@
-//! Tracks the permits that calls have set for a semaphore. `None` means that no call has set them,
-//! so that the number stated in each claim applies.
+//! Tracks the number of permits that calls have set for a semaphore. `None` means that no call has
+//! set a number, so the number given in each claim applies.
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Permits {
     /// The permits after the last entry.
     pub now: Option<u32>,
-    /// Each value that the permits had before and during the last entry. All of them count, because
-    /// the order of claims and changes within an entry is unknown.
+    /// Every number of permits that was in force just before or during the last entry. Any of these
+    /// numbers may have applied to a claim, because the order of claims and permit changes within
+    /// an entry is unknown.
     meanwhile: Vec<Option<u32>>,
 }
 
@@ -20,8 +21,8 @@ impl Permits {
         }
     }
 
-    /// Returns the largest number of owners that the last entry may have admitted, if the claims
-    /// state `named` permits.
+    /// Returns the largest number of owners that the last entry may have admitted. `named` is the
+    /// number of permits given in the claims.
     pub fn most(&self, named: u32) -> u32 {
         let all = self.meanwhile.iter().chain([&self.now]);
         all.map(|set| set.unwrap_or(named)).max().unwrap_or(named)

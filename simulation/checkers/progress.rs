@@ -1,5 +1,5 @@
-//! No server exits unless its disk fails. Once a majority is repaired, each kind of operation
-//! succeeds within its bound.
+//! No server exits unless its disk fails. Once a majority of the servers works again, each kind of
+//! operation succeeds within its time limit.
 
 use super::{
     Findings,

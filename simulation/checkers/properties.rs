@@ -1,5 +1,5 @@
-//! Property tests: all checkers accept the histories of a correct cluster, and some checker rejects
-//! a history with one mistake.
+//! Property tests: every checker accepts the histories of a correct cluster, and at least one
+//! checker rejects a history into which a mistake was planted.
 //!
 //! The cluster is modelled by a map and some queues. Many calls overlap, and each takes effect at
 //! one moment between its start and its end.
@@ -129,7 +129,8 @@ impl Cluster {
         under.map(|(key, (value, at))| Seen { key: key.clone(), value: value.clone(), mod_revision: *at }).collect()
     }
 
-    /// Makes a session join a lock's queue, write as its owner, or release it.
+    /// Makes a session take its next step on a lock: join the queue, write as the owner, or release
+    /// the lock.
     fn lock(&mut self, session: u64) {
         let name = format!("l/{}", self.below(LOCKS));
         let mut queue = self.queues.remove(&name).unwrap_or_default();
@@ -243,10 +244,11 @@ fn a_long_history_passes_and_the_verdict_repeats() {
     assert_eq!(broken(&damaged), broken(&damaged));
 }
 
-/// Plants one mistake in a history. Returns false if the history has no place for it.
+/// Plants one mistake in a history. Returns false if the history contains nothing that this mistake
+/// could be applied to.
 type Mistake = fn(&mut History, &mut SmallRng) -> bool;
 
-/// Picks a random call that matches.
+/// Picks a random call for which `fits` returns true.
 fn some_call<'a>(history: &'a mut History, random: &mut SmallRng, fits: fn(&Call) -> bool) -> Option<&'a mut Call> {
     let fitting = history.calls.iter().filter(|call| fits(call)).count();
     let which = random.random_range(0..fitting.max(1));

@@ -1,5 +1,6 @@
-//! A lock's owners are always the longest prefix of its queue that can share it. No claim overtakes
-//! another, no waiter is forgotten, and a waiter that gives up leaves the queue.
+//! A lock's owners are always the longest run of claims at the front of the queue that can share
+//! the lock. No claim overtakes another, no waiter is left waiting when it could own the lock, and
+//! a waiter that gives up leaves the queue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +13,8 @@ use super::{
 };
 use crate::history::{Action, Ended, Mode, Time};
 
-/// Maximum time from giving up a wait to the claim's withdrawal. Server and client both withdraw at
-/// once, but lost requests must be repeated.
+/// Maximum time between a caller giving up its wait and the withdrawal of its claim. The server and
+/// the client both withdraw the claim immediately, but their requests may be lost and need retries.
 const WITHDRAWN_AFTER: Time = 25_000_000_000;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -40,8 +41,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     given_up(facts, findings);
 }
 
-/// Describes a violation in a queue, if there is one. `granted` holds the new owners. Only they are
-/// checked against the permits, since older owners stay when the permits are lowered.
+/// Describes a violation in a queue, if there is one. `granted` contains the tokens of the new
+/// owners. Only new owners are checked against the number of permits, since existing owners keep
+/// the lock when that number is lowered.
 fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String> {
     let mut owners = 0;
     let first = queue.values().next().and_then(|(mode, _)| *mode)?;
@@ -77,7 +79,8 @@ fn say(queue: &Queue) -> String {
     claims.collect::<Vec<_>>().join(", ")
 }
 
-/// Checks that a claim exists only while its caller holds it, waits for it, or has just given up.
+/// Checks that a claim exists only while its caller holds the lock, waits for the lock, or has just
+/// given up.
 fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
     let history = facts.history;
     let held: BTreeSet<u64> = acquired(history).map(|(_, token)| token).collect();
@@ -109,8 +112,9 @@ fn given_up(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(history.end, format!("{name}: token {token} was released and is still there"));
             }
         } else if let Some(from) = first.get(token).filter(|_| !held.contains(token)) {
-            // Any call that had begun when the claim appeared may have made it, so take the latest
-            // end of those. A call whose connection broke may have made several claims.
+            // Any call that had begun when the claim appeared may have created the claim, so take
+            // the latest end time among those calls. A call whose connection broke may have made
+            // several claims.
             let calls = asked.get(&(name, claim.session)).into_iter().flatten();
             let last = calls.filter(|(start, _)| start <= from).map(|(_, end)| *end).max();
             // Extend the bound by the time in which the cluster applied no entries.
@@ -138,8 +142,8 @@ mod tests {
     const S: Mode = Mode::Shared;
     const P: Mode = Mode::Permits(2);
 
-    /// Builds a history with one claim for each pair of a mode and a flag that says whether it is
-    /// granted. Sessions and tokens count from 1.
+    /// Builds a history with one claim for each element of `claimed`, which gives the claim's mode
+    /// and whether the claim is granted. Sessions and tokens are numbered from 1.
     fn queue(claimed: &[(Mode, bool)]) -> History {
         let mut history = calls(vec![]);
         log(
@@ -171,7 +175,8 @@ mod tests {
         accepts(check, &queue(&[(P, true), (P, true), (P, false)]));
         let mut handed = queue(&[(X, true), (S, false), (S, false), (X, false)]);
         handed.entries.insert(5, leaves("l", 1, 1, 5, &[("l", 2, 2), ("l", 3, 3)]));
-        // The middle claim leaves. The first asks again, and keeps its place.
+        // The middle claim leaves. The first claim is requested again, and keeps its position in
+        // the queue.
         handed.entries.insert(6, leaves("l", 3, 3, 6, &[]));
         handed.entries.insert(7, Entry { claimed: vec![("l".into(), 2, 2, S)], ..Entry::default() });
         accepts(check, &handed);

@@ -1,12 +1,12 @@
 //! Raft's safety properties hold:
 //!
 //! - A term has one leader, and a server never forgets a vote.
-//! - Quorums before and after a change of members overlap.
-//! - Logs that agree on an entry agree on all earlier ones.
+//! - Any quorum before a membership change overlaps any quorum after it.
+//! - Logs that agree on an entry agree on all earlier entries.
 //! - A committed entry never changes, is on a quorum of disks, and is in every later leader's log.
 //!
 //! The checker compares samples of the logs on disk, taken from all servers at the same moments.
-//! For the meaning of a term, see [`crate::history::term`].
+//! For what "term" means here, see [`crate::history::term`].
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -42,8 +42,8 @@ fn one_leader(leaders: &[Led], findings: &mut Findings) {
 /// another candidate in the same term after a restart.
 fn votes_kept(history: &History, findings: &mut Findings) {
     for log in &history.logs {
-        // Ignore votes from before a lost disk. The leader makes that loss harmless, because the
-        // server may not vote until it is readmitted.
+        // Ignore votes that the server cast before it lost its disk. Forgetting them is harmless,
+        // because the server may not vote again until the leader readmits it.
         let since = lost_disk(history, log.server, log.at).unwrap_or_default();
         let given =
             history.votes.iter().filter(|voted| voted.server == log.server && (since..=log.at).contains(&voted.at));
@@ -66,18 +66,19 @@ fn lost_disk(history: &History, server: u64, before: Time) -> Option<Time> {
     lost.map(|(_, at)| *at).next_back()
 }
 
-/// Names the candidate of a vote.
+/// Describes the candidate that a vote was cast for. `term` encodes both the candidate's id and the
+/// Raft term.
 fn candidate(term: u64) -> String {
     format!("server {} in term {}", term & 0xff, term >> 8)
 }
 
-/// Checks that majorities before and after a change of voters share a voter. Otherwise both could
-/// decide independently.
+/// Checks that majorities before and after a change of voters share a voter. Otherwise the two
+/// majorities could decide independently.
 fn overlapping(facts: &Facts<'_>, findings: &mut Findings) {
     for pair in facts.history.voters.windows(2) {
         let (before, after) = (&pair[0], &pair[1]);
         // A quorum of a joint configuration has a majority of each of its groups. So it is enough
-        // that one old and one new group overlap.
+        // if the majorities of one old group always overlap those of one new group.
         let meet = before.groups.iter().any(|one| after.groups.iter().any(|other| majorities_meet(one, other)));
         if !meet {
             let what = format!(
@@ -146,8 +147,8 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
                 );
                 findings.broken(log.at, what);
             }
-            // Skip entry 0: each founder writes its own, and a committed index of 0 means that
-            // nothing is committed.
+            // Skip entry 0. Each founding member writes its own version of that entry, and a
+            // committed index of 0 means that nothing is committed.
             for (&index, &entry) in log.entries.iter().filter(|(index, _)| (1..=log.committed).contains(*index)) {
                 let (first, since) = *known.entry(index).or_insert((entry, log.at));
                 if first != entry {
@@ -169,8 +170,8 @@ fn committed(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns true if the server has installed a snapshot that covers this entry. Its log may still
-/// have older entries, since it is purged only later.
+/// Returns true if the server has installed a snapshot that covers this entry. The server's log may
+/// still contain older entries, since the log is purged some time after the installation.
 fn installed(facts: &Facts<'_>, log: &Log, index: u64) -> bool {
     let mut applied = facts.history.applied.iter().take_while(|applied| applied.at <= log.at);
     applied.any(|applied| applied.server == log.server && applied.installed && applied.index >= index)
@@ -197,8 +198,9 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
     }
     let has = |server: &u64| {
         let log = together.iter().find(|log| log.server == *server);
-        // Count a disk that wasn't sampled or was lost, since it may have had the entry. Also count
-        // a disk that has purged the entry, or whose snapshot covers it.
+        // A disk counts as having the entry if the disk wasn't sampled or was lost, since it may
+        // have had the entry. A disk also counts if it has purged the entry, or if its snapshot
+        // covers the entry.
         log.is_none_or(|log| {
             lost_disk(facts.history, *server, log.at).is_some_and(|lost| !installed_since(facts, log, lost))
                 || log.entries.get(&index) == Some(&entry)
@@ -212,8 +214,8 @@ fn quorum(facts: &Facts<'_>, together: &[Log], findings: &mut Findings) {
         None => format!("server {} has none", log.server),
     });
     let ends: Vec<String> = ends.collect();
-    // The quorum may be one of the voters at that entry, or of any later set of voters, since a
-    // leader uses a new set before it is committed.
+    // Accept a quorum of the voters that were in effect at that entry, or a quorum of any later set
+    // of voters. A leader starts to use a new set before the membership change is committed.
     let by_entry = voters.partition_point(|voters| voters.index <= index).saturating_sub(1);
     if voters.first().is_some_and(|first| first.index <= index)
         && !voters[by_entry..].iter().any(|voters| voters.groups.iter().all(quorum))
@@ -317,7 +319,8 @@ mod tests {
         let before = Log { at: 4, ..of(1, 2) };
         accepts(check, &told(voted(3), vec![before]));
         rejects(check, &told(voted(3), vec![of(1, 2)]), "voted for");
-        // A lost disk excuses an earlier vote, but not a later one.
+        // A server may forget a vote that it cast before losing its disk, but not a vote that it
+        // cast afterwards.
         let lost = |at| History { lost_disks: vec![(1, at)], ..told(voted(3), vec![of(1, 2)]) };
         accepts(check, &lost(7));
         rejects(check, &lost(4), "voted for");

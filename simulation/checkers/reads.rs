@@ -1,5 +1,5 @@
-//! A read or a backup shows exactly the state at the revision that it names, and every revision
-//! that is kept can be read.
+//! A read or a backup shows exactly the state at the revision that it reports. Every revision that
+//! hasn't been compacted can be read.
 
 use super::Findings;
 use super::facts::{Facts, say};

@@ -1,5 +1,5 @@
-//! All replicas have the same state after the same entry, also across restarts. Each applies the
-//! entries in order, once, and its revision never falls.
+//! All replicas have the same state after the same entry, also across restarts. Each replica
+//! applies every entry once and in order, and its revision never decreases.
 
 use std::collections::BTreeMap;
 
@@ -35,8 +35,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         if let Some(before) = lives.insert((*server, *life), applied) {
             let after = before.index;
             match installed {
-                // A snapshot at the replica's own index is harmless. Only an older one is a
-                // violation.
+                // Installing a snapshot at the replica's current index is harmless. Only installing
+                // an older snapshot is a violation.
                 true if *index < after => {
                     findings
                         .broken(*at, format!("server {server} went back from entry {after} to a snapshot of {index}"));
@@ -97,8 +97,8 @@ mod tests {
     use super::check;
     use crate::history::{Account, Applied, Difference, History};
 
-    /// Builds a history from tuples of a server, its life, an index, a hash, and whether a snapshot
-    /// was installed. Each revision equals its index.
+    /// Builds a history from tuples of (server, number of the server's start, index, hash, whether
+    /// a snapshot was installed). Each entry's revision equals its index.
     fn replicas(applied: &[(u64, u32, u64, u64, bool)]) -> History {
         let all = (1..).zip(applied).map(|(at, &(server, life, index, hash, installed))| Applied {
             server,
@@ -115,7 +115,8 @@ mod tests {
     #[test]
     fn replicas_that_agree_are_accepted() {
         accepts(check, &replicas(&[(1, 1, 1, 7, false), (2, 1, 1, 7, false), (1, 1, 2, 8, false)]));
-        // A restart begins from scratch, and a snapshot jumps ahead.
+        // After a restart, a replica may apply the log from the beginning. With a snapshot, it may
+        // skip entries.
         accepts(
             check,
             &replicas(&[(1, 1, 1, 7, false), (1, 1, 2, 8, false), (1, 2, 1, 7, false), (1, 2, 2, 8, false)]),

@@ -1,5 +1,6 @@
-//! A restored cluster keeps the owners and leases of its backup, and has no waiters. Its new tokens
-//! are higher than the backup's revision plus the revisions that the restore skips.
+//! A restored cluster keeps the owners and leases of its backup, and has no waiters. Every token
+//! that it issues afterwards is higher than the sum of the backup's revision and the number of
+//! revisions that the restore skips.
 
 use super::{Findings, facts::Facts};
 use crate::history::Restore;

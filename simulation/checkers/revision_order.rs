@@ -1,6 +1,7 @@
-//! Revisions follow real time. Each revision is created once. A write that ended before another
-//! began has the smaller revision. A read shows no revision older than one known before it began,
-//! and none that didn't exist yet.
+//! Revisions follow real time. Each revision is created once. If one write ended before another
+//! began, the first write has the smaller revision. A read's revision is at least as new as any
+//! revision that a client had seen before the read began. A read never shows a revision that didn't
+//! exist yet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,8 +94,8 @@ fn min_revision(call: &Call) -> Option<u64> {
     }
 }
 
-/// Checks that revisions in the log increase by one, from change to change and from entry to entry,
-/// unless a revision was created without a change.
+/// Checks that the revisions in the log have no gaps, both within an entry and between entries. A
+/// gap is allowed only where an entry advanced the revision without changing a key.
 fn consecutive(facts: &Facts<'_>, findings: &mut Findings) {
     let advanced: BTreeSet<u64> = facts.history.entries.values().flat_map(|entry| &entry.advanced).copied().collect();
     let jumped = |before: u64, revision: u64| before + 1 < revision && advanced.contains(&(revision - 1));

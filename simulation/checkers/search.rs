@@ -1,13 +1,13 @@
 //! Searches for a legal order of calls, with Wing & Gong's algorithm ("Testing and verifying
 //! concurrent objects", 1993) and Lowe's cache ("Testing for linearizability", 2017).
 //!
-//! The search places one call at a time, after all calls that ended before its start. It backtracks
-//! when no call fits. It visits each combination of placed calls and state only once. Three rules
-//! keep the search short:
+//! The search builds the order by placing one call at a time. A call can be placed only after all
+//! calls that ended before it began. The search backtracks when no call fits, and visits each
+//! combination of placed calls and state only once. Three rules keep the search short:
 //!
-//! - A read that fits is placed at once, since it can't fit better later.
+//! - A read that matches the current state is placed immediately, since postponing it can't help.
 //! - Among the other calls, the one that ended first is tried first.
-//! - Expiry and unanswered calls are part of the model, not of the calls.
+//! - Expiries and unanswered calls aren't placed. The model treats them as optional state changes.
 //!
 //! The crate `todc-utils` doesn't support unanswered calls, and `stateright` needs histories in the
 //! form of its actor model.
@@ -37,8 +37,9 @@ pub(super) trait Model {
     /// Returns true if the call never changes the state.
     fn reads_only(&self, op: &Self::Op) -> bool;
 
-    /// Returns the states that can follow without a call, such as by an expiry or an unanswered
-    /// call. Only causes that began by `until` count.
+    /// Returns the states that `state` can change into without a call being placed, for example
+    /// through an expiry or an unanswered call. Considers only changes that could have happened by
+    /// the time `until`.
     fn by_itself(&self, state: &Self::State, until: Time) -> Vec<Self::State>;
 }
 
@@ -47,8 +48,8 @@ pub(super) trait Model {
 pub(super) enum Order<S> {
     /// There is a legal order.
     Legal,
-    /// No order is legal. Holds the call that didn't fit in the attempt that got furthest, and the
-    /// state at that point.
+    /// No order is legal. The fields describe the attempt that got furthest: `stuck` is the call
+    /// that didn't fit, and `state` is the state at that point.
     None { stuck: usize, state: S },
     /// The search ran out of steps.
     TooLong,
@@ -63,7 +64,8 @@ struct Remaining {
 }
 
 impl Remaining {
-    /// Call `n` is at position `n + 1`. The list is circular, with its head at 0.
+    /// Creates a list of `count` calls, with call `n` at position `n + 1`. The list is circular,
+    /// and its head is at position 0.
     fn all(count: usize) -> Self {
         let next = (0..=count).map(|at| if at == count { 0 } else { at + 1 }).collect();
         let before = (0..=count).map(|at| if at == 0 { count } else { at - 1 }).collect();
@@ -119,7 +121,7 @@ struct Search<'a, M: Model> {
     calls: &'a [Timed<M::Op>],
     left: Remaining,
     seen: HashSet<(usize, Box<[u64]>, M::State)>,
-    /// The attempt that got furthest: the number of calls that it left unplaced, the one of those
+    /// The attempt that got furthest: the number of calls that it left unplaced, the unplaced call
     /// that ended first, and the state.
     farthest: Option<(usize, usize, M::State)>,
     steps: u64,
@@ -180,8 +182,8 @@ impl<M: Model> Search<'_, M> {
         Some(Place { taken, choices })
     }
 
-    /// Returns the earliest end of a remaining call, and that call. The next call must begin by
-    /// then.
+    /// Finds the unplaced call that ends first, and returns its end time and its index. The next
+    /// call to be placed must have begun by that time.
     fn until(&self) -> (Time, usize) {
         let (mut until, mut first, mut at) = (Time::MAX, 0, self.left.next[0]);
         while at != 0 && self.calls[at - 1].start <= until {

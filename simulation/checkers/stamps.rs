@@ -1,10 +1,11 @@
-//! No leader gives an entry a timestamp that is behind the state's clock. That clock would stand
-//! still until the timestamps catch up, and sessions would live longer by the difference.
+//! No leader gives an entry a timestamp that is behind the state's clock. Otherwise the state's
+//! clock would stand still until the timestamps caught up, and sessions would expire late by that
+//! amount.
 
 use super::{Findings, facts::Facts};
 
-/// The tolerance for timestamps. A leader's tasks may propose their entries in a different order
-/// than they stamped them.
+/// How far a timestamp may be behind the state's clock. Some tolerance is needed, because a
+/// leader's tasks may stamp entries in one order and propose them in another.
 const BEHIND_MS_MAX: u64 = 50;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {

@@ -1,5 +1,6 @@
-//! A write takes effect only while the access rules allow it, only in its connection's order, and
-//! never in another user's session. A write is denied only if the rules forbid it.
+//! A write takes effect only while the access rules allow it. Writes take effect in the order in
+//! which their connection sent them, and never in another user's session. A write is denied only if
+//! the rules forbid it.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::history::{Action, Answer, Call, Ended, FORBIDDEN, Terms};
 
-/// Writes, by the revision that each made.
+/// Maps each revision to the write that created it.
 type Done<'a> = BTreeMap<u64, (&'a Call, Terms)>;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -36,7 +37,8 @@ struct Rules {
     revision: u64,
     /// True if the rules allow the workload's writes; `None` if that is unknown.
     allow: Option<bool>,
-    /// The keyspace's revision when the rules came into force. `from` is the time of that.
+    /// The keyspace's revision when the rules came into force. `from` is the time at which they
+    /// came into force.
     after: u64,
     from: u64,
 }
@@ -51,7 +53,8 @@ fn rules(facts: &Facts<'_>, done: &Done<'_>, findings: &mut Findings) {
     let mut all = vec![Rules { revision: 0, allow, after: 0, from: 0 }];
     for (index, entry) in &facts.history.entries {
         for (revision, after) in &entry.rules {
-            // If the call that changed the rules got no answer, it is unknown what they allow.
+            // If the call that changed the rules got no answer, it is unknown what the new rules
+            // allow.
             allow = changes.get(revision).and_then(|change| change.or(allow));
             all.push(Rules { revision: *revision, allow, after: *after, from: facts.shown_at(*index) });
         }
@@ -147,7 +150,7 @@ mod tests {
         accepts(check, &ruled(written(1), &[(1, Some(true)), (2, Some(true))]));
         rejects(check, &ruled(written(1), &[(1, Some(true)), (2, Some(false))]), "rules 2 forbid it");
         rejects(check, &ruled(written(1), &[(1, Some(false)), (2, None)]), "rules 2 forbid it");
-        // The rules changed later in the same entry, or their content is unknown.
+        // The rules changed later in the same entry, or it is unknown what the rules allow.
         accepts(check, &ruled(written(2), &[(1, Some(true)), (2, Some(false))]));
         accepts(check, &ruled(written(1), &[(1, Some(true))]));
     }

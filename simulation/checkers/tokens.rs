@@ -1,5 +1,5 @@
-//! Tokens strictly grow, across all names, snapshots, restarts and changes of leader. No two claims
-//! share a token.
+//! Tokens strictly grow, across all lock names, snapshots, restarts and changes of leader. No two
+//! claims share a token.
 
 use std::collections::BTreeMap;
 
@@ -79,9 +79,9 @@ fn clients(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// For each lock and session, returns the start of the first call that got no token, or got a token
-/// that an earlier call had received. Later calls may be answered with that call's claim, so their
-/// tokens can be old.
+/// Finds, for each lock and session, the first call that either got no token or got the same token
+/// as an earlier call. Returns the start times of those calls. A later call may be answered with
+/// the claim that such a call made, so the later call's token can be old.
 fn earlier(calls: &[Call]) -> BTreeMap<(&str, u64), Time> {
     let mut earlier = BTreeMap::new();
     let mut told = BTreeMap::new();

@@ -1,6 +1,7 @@
-//! A watcher receives every change in its range once, in order, and in whole revisions. It receives
-//! nothing uncommitted or from the future, no gap, and no progress ahead of its events. A snapshot
-//! is the state at its revision, and history is missing only if it was compacted.
+//! A watcher receives every change in its key range exactly once and in order, and a revision is
+//! never split between messages. A watcher receives no change before that change is committed. A
+//! progress notification never overtakes the events that it covers. A snapshot equals the state at
+//! its revision. A watcher is told that history is missing only if that history was compacted.
 
 use std::collections::BTreeMap;
 
@@ -160,13 +161,13 @@ impl Following<'_> {
         }
     }
 
-    /// Changes that the watcher hasn't received.
+    /// Returns the changes that the watcher hasn't received yet.
     fn after(&self) -> &[&Version] {
         let next = self.next.unwrap_or_default();
         &self.changes[self.changes.partition_point(|change| change.revision < next)..]
     }
 
-    /// Returns a change that the watcher should have received by the end, but didn't.
+    /// Returns a change that the watcher should have received by the end of the run, but didn't.
     fn missing(&self) -> Option<&Version> {
         let complete = self.watch.to_the_end && !self.over && self.next.is_some();
         let until = self.facts.last_revision();
@@ -184,8 +185,8 @@ mod tests {
         version(revision, key, Some(value))
     }
 
-    /// Builds a history with one watch, and revisions 1 to 5 at the times 10 to 50. The prefix `a/`
-    /// changes in revisions 1, 3 (two keys) and 5.
+    /// Builds a history with one watch, and revisions 1 to 5 at the times 10 to 50. Keys under `a/`
+    /// change in revisions 1, 3 (two keys) and 5.
     fn watched(from: u64, snapshot: bool, told: Vec<(Time, Told)>, to_the_end: bool) -> History {
         let mut history = calls(vec![call(1, 25, 26, Action::Compact { revision: 2 }, wrote(2))]);
         log(
@@ -229,7 +230,7 @@ mod tests {
         // The watch starts at an unknown revision.
         accepts(check, &watched(0, false, vec![(35, three()), (55, five())], true));
         accepts(check, &watched(0, false, vec![(35, progress(3)), (55, five())], true));
-        // The watch was closed before the world's end, so it may miss later changes.
+        // The watch was closed before the simulation ended, so it may miss later changes.
         accepts(check, &watched(1, false, vec![(35, one())], false));
         let found = vec![seen("a/1", "z", 3), seen("a/2", "w", 3)];
         let snapshot = Told::Snapshot { revision: 4, found };
@@ -257,7 +258,8 @@ mod tests {
     }
 
     /// A server may apply a write whose caller has long given up, even after the final read of the
-    /// keyspace. The watches that stayed to the end have caught up only with that read.
+    /// keyspace. Watches that were still open at the end are only required to reach the revision of
+    /// that read.
     #[test]
     fn a_watch_may_miss_changes_after_the_final_read() {
         let mut history = from_one(vec![one(), three()]);

@@ -5,9 +5,9 @@ use super::facts::Facts;
 use crate::history::{History, Time};
 
 const SECOND: Time = 1_000_000_000;
-/// Maximum time between two entries of a leader while sessions exist.
+/// Maximum time between two entries that a working leader writes while sessions exist.
 pub(super) const STAMPS: Time = SECOND;
-/// Maximum time for which a member waits for a lost answer.
+/// Maximum time for which a member keeps waiting for an answer that was lost.
 const LOSS_LASTS: Time = 2 * SECOND;
 
 pub(super) struct Weather {
@@ -32,7 +32,7 @@ impl Weather {
         Self { idle, late, lossy: joined(lossy) }
     }
 
-    /// Returns the time in this interval in which no entry was applied.
+    /// Returns for how long between `from` and `to` the cluster was applying no entries.
     pub(super) fn idle(&self, from: Time, to: Time) -> Time {
         common(&self.idle, from, to)
     }
@@ -45,8 +45,7 @@ impl Weather {
     }
 }
 
-/// Returns each period's start, end and message delay, and a flag that is true if messages were
-/// lost.
+/// Returns each period as (start, end, message delay, whether messages were lost).
 fn spans(history: &History) -> Vec<(Time, Time, Time, bool)> {
     let ends = history.weather.iter().skip(1).map(|next| next.at).chain([history.end]);
     history.weather.iter().zip(ends).map(|(now, end)| (now.at, end, now.late, now.lossy)).collect()

@@ -10,13 +10,14 @@ use super::{ClientId, Look, Time};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Read {
     Linearizable,
-    /// The member's local state, at this revision or later (0: any revision).
+    /// The member may answer from its local state, which must have reached `min_revision`. 0 allows
+    /// any revision.
     Stale {
         min_revision: u64,
     },
 }
 
-/// The way in which a claim shares its lock.
+/// Whether and how a claim may share its lock with other claims.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mode {
     Exclusive,
@@ -49,7 +50,7 @@ impl FromStr for Mode {
     }
 }
 
-/// A precondition of a write. The cluster must refuse the write if it doesn't hold.
+/// A precondition of a write. The cluster must refuse the write if the precondition isn't met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Terms {
     /// The current access rules allow the write.
@@ -59,7 +60,7 @@ pub enum Terms {
     Order {
         session: u64,
         connection: u64,
-        /// The write's number, from 1.
+        /// The write's sequence number, starting at 1.
         sequence: u64,
     },
     /// The write names a session of another user, so it must always be refused.
@@ -74,7 +75,8 @@ pub enum Action {
     Put {
         key: String,
         value: String,
-        /// The session that numbers the write for safe retries, or 0.
+        /// The session under which the write gets a sequence number, so that it can be retried
+        /// safely. 0 if there is none.
         session: u64,
     },
     /// Writes a key under a precondition.
@@ -85,9 +87,10 @@ pub enum Action {
         prefix: String,
         value: String,
     },
-    /// Runs any transaction that the core supports.
+    /// Runs any transaction that the state machine (`core`) supports.
     Txn { txn: Txn },
-    /// Writes a key if it has the expected value, or is absent for `None`. Uses a transaction.
+    /// Compare-and-swap, implemented as a transaction: writes a key if it has the expected value.
+    /// If `expected` is `None`, the key must be absent.
     Swap {
         key: String,
         /// The value that the key must have.
@@ -99,7 +102,7 @@ pub enum Action {
     Delete { key: String },
     /// Writes several keys in one transaction.
     PutAll { pairs: Vec<(String, String)> },
-    /// Writes a key if the token is a current owner's.
+    /// Writes a key, but only if `token` belongs to a current owner of the lock.
     FencedPut { lock: String, token: u64, key: String, value: String },
     /// Reads a key.
     Get { key: String, read: Read },
@@ -111,39 +114,39 @@ pub enum Action {
     OpenSession { ttl_ms: u64 },
     /// Closes a session.
     CloseSession { session: u64 },
-    /// Takes a lock, or campaigns in an election (always exclusive).
+    /// Takes a lock, or campaigns in an election. A campaign always uses exclusive mode.
     Acquire {
         /// Name of the lock or of the election.
         lock: String,
         mode: Mode,
-        /// The session of the claim.
+        /// The session to which the claim is bound.
         session: u64,
         /// The claim's suffix.
         suffix: String,
-        /// Fails instead of waiting.
+        /// If true, the call fails instead of waiting when the lock is taken.
         only_if_free: bool,
     },
-    /// Releases a lock, or resigns.
+    /// Releases a lock, or resigns from an election.
     Release { lock: String, session: u64, token: u64 },
     /// Reads a lock's owners and waiters linearizably.
     Describe { lock: String },
-    /// Inspects resources that don't belong to the caller.
+    /// Queries locks or sessions that belong to other clients.
     Look {
         /// The subject of the query.
         look: Look,
         read: Read,
     },
-    /// Writes the value of an owner's claim.
+    /// Changes the value that an election's leader announces.
     Proclaim {
         /// The election.
         lock: String,
         token: u64,
         value: String,
     },
-    /// Sets the number of owners of a semaphore. With 0, the number that its claims state applies
-    /// again.
+    /// Sets how many owners a semaphore may have. A value of 0 clears this setting, so that the
+    /// number given in each claim applies again.
     SetPermits { lock: String, permits: u32 },
-    /// Makes a revision without a change.
+    /// Advances the revision without changing any key.
     Advance {
         /// The new revision, or 0 for the next one.
         to: u64,
@@ -162,10 +165,11 @@ pub enum Action {
     Attach { session: u64, connection: u64 },
     /// Compacts the history up to a revision.
     Compact { revision: u64 },
-    /// Changes the members or the leader: `add 4`, `promote 4`, `remove 2`, `transfer 3`.
+    /// Changes the members or the leader. Examples of `what`: `add 4`, `promote 4`, `remove 2`,
+    /// `transfer 3`.
     Admin { what: String },
-    /// Writes to a register outside the cluster, which refuses tokens below the highest that it has
-    /// seen.
+    /// Writes to a register outside the cluster. The register refuses any token lower than the
+    /// highest token that it has seen.
     Register {
         /// The lock that protects the register.
         lock: String,
@@ -204,7 +208,7 @@ pub enum Answer {
     /// that the caller asked for.
     Wrote { revision: u64 },
     /// Nothing changed: the comparison of an [`Action::Swap`] or [`Action::FencedPut`] failed, or
-    /// an [`Action::Delete`] found no key. Holds the state's revision at that time.
+    /// an [`Action::Delete`] found no key. `revision` is the state's revision at that time.
     Unchanged { revision: u64 },
     /// The key that [`Action::PutNext`] created, and the revision of that write.
     Named { key: String, revision: u64 },
@@ -280,11 +284,11 @@ pub const FORBIDDEN: &str = "forbidden";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
     Ok(Answer),
-    /// The call certainly had no effect. Holds the error's kind.
+    /// The call certainly had no effect. The string is the kind of error.
     Refused(String),
     /// The outcome is unknown: no answer came, or the answer was inconclusive. This includes calls
-    /// that were dropped or ran until the world ended. The call may take effect at any time after
-    /// its start.
+    /// that were dropped or were still running when the simulation ended. The call may take effect
+    /// at any time after its start.
     Unknown,
 }
 
@@ -301,7 +305,7 @@ pub struct Call {
     pub ended: Ended,
 }
 
-/// A moment at which a client checked its lock, and found that it still owned it.
+/// A record that a client checked its lock at some instant, and found that it was still the owner.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Belief {
     pub client: ClientId,
@@ -312,7 +316,8 @@ pub struct Belief {
     pub at: Time,
 }
 
-/// A renewal (or the opening) of a session that was acknowledged to its client.
+/// A session renewal that was acknowledged to the client. Opening a session also counts as a
+/// renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewed {
     pub session: u64,

@@ -1,5 +1,6 @@
-//! The condition of machines and links, for reports. Among the checkers, only those with time
-//! bounds use it: the other guarantees hold under all these faults.
+//! Records whether machines are up and links work. Reports show these conditions. The only checkers
+//! that read them are those with time bounds, because all other guarantees must hold regardless of
+//! such faults.
 
 use super::{ClientId, Server, Time};
 
@@ -9,18 +10,18 @@ pub enum Machine {
     Client(ClientId),
 }
 
-/// The condition of a machine or a link from some moment on.
+/// The condition that a machine or a link has entered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// The machine runs, after a start or a pause.
+    /// The machine is running: it has started, or has resumed after a pause.
     Up(Machine),
     /// The machine is off, or its process has ended.
     Down(Machine),
     /// The machine is paused.
     Paused(Machine),
-    /// No message gets from the first machine to the second.
+    /// Messages from the first machine don't reach the second machine.
     Cut(Machine, Machine),
-    /// Messages get from the first machine to the second again.
+    /// Messages from the first machine reach the second machine again.
     Mended(Machine, Machine),
 }
 
@@ -32,8 +33,8 @@ pub struct Changed {
 }
 
 impl Condition {
-    /// Returns the two ends of the affected link, and true if the link is broken now. For the
-    /// condition of a machine, both ends are that machine.
+    /// Returns the machines at the two ends of the affected link, and whether that link is now
+    /// broken. If the condition concerns a single machine, that machine is returned as both ends.
     #[must_use]
     pub fn subject(self) -> ([Machine; 2], bool) {
         match self {

@@ -1,26 +1,27 @@
-//! The history of sets of locks, of locks with a maximum hold time, and of the election in which
-//! all candidates have priorities.
+//! The history of three features: sets of locks, locks with a maximum hold time, and an election in
+//! which all candidates have priorities.
 
 use super::{ClientId, Time};
 
-/// The records of sets, hold limits and priorities in one world. The history's calls and beliefs
-/// also include their individual claims.
+/// The records of lock sets, maximum hold times and priorities in one world. The individual claims
+/// involved also appear in the history's calls and beliefs.
 #[derive(Clone, Debug, Default)]
 pub struct Coordination {
-    /// The calls for sets, in order of their starts.
+    /// The calls that acquire sets of locks, sorted by start time.
     pub sets: Vec<SetCall>,
     /// The locks taken with `max_hold`, in order of their grants.
     pub holds: Vec<LimitedHold>,
-    /// The candidates' observations that they lead, in order of time.
+    /// The times at which candidates found that they were the leader, in order of time.
     pub leading: Vec<Leading>,
-    /// The priorities of the candidates that still campaigned at the end of the calm period.
+    /// The priorities of the candidates that were still campaigning at the end of the calm period.
     pub candidates: Vec<u16>,
-    /// The start and end of the calm period after all faults. Only callers that never give up a
-    /// set, and candidates with priorities, work during it.
+    /// The start and end of the calm period that follows all faults. Only two kinds of workers are
+    /// active during this period: callers that wait indefinitely for a set of locks, and candidates
+    /// with priorities.
     pub calm: Option<(Time, Time)>,
 }
 
-/// A call for several locks at once.
+/// A call that acquires several locks at once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetCall {
     pub client: ClientId,
@@ -30,7 +31,7 @@ pub struct SetCall {
     pub locks: Vec<String>,
     /// The tokens in the order of the locks; empty unless the set was granted.
     pub tokens: Vec<u64>,
-    /// True if the caller still waited at the end of the calm period.
+    /// True if the caller was still waiting at the end of the calm period.
     pub is_left_waiting: bool,
 }
 
@@ -48,7 +49,8 @@ pub struct LimitedHold {
     pub interrupted: Option<Time>,
 }
 
-/// A moment at which a candidate with a priority checked, and found that it was the leader.
+/// A record that a candidate with a priority checked at some instant, and found that it was the
+/// leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leading {
     pub at: Time,

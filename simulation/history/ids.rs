@@ -4,9 +4,10 @@
 pub type Time = u64;
 pub type Server = u64;
 
-/// Encodes a leadership as one increasing number, made of the Raft term and the elected node.
-/// openraft orders votes by both, so one term may elect a second leader with a higher id. What Raft
-/// guarantees for a term therefore holds for this number.
+/// Combines a Raft term and the elected node into one increasing number, which identifies a
+/// *leadership*. openraft orders votes by term and then by node id, so a second leader with a
+/// higher id may be elected in the same term. Raft's guarantees for a term, such as having only one
+/// leader, therefore apply to this combined number.
 #[must_use]
 pub fn term(raft: u64, elected: Server) -> u64 {
     raft << 8 | elected & 0xff

@@ -11,7 +11,7 @@ pub struct Recorded<T> {
 
 impl Recorder {
     /// Appends an item to one of the history's lists, and returns a handle for updates. If the
-    /// worker crashes, the item keeps its last state.
+    /// worker crashes, the item stays in the history as it was last updated.
     pub fn push<T>(&self, list: fn(&mut History) -> &mut Vec<T>, item: T) -> Recorded<T> {
         // The index stays invalid if the history is already finished, so that updates do nothing.
         let mut index = usize::MAX;

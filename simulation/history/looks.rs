@@ -1,5 +1,5 @@
-//! Queries about locks and sessions, as operators and monitors make them. Answers are lines of
-//! text, so that a checker can compute the expected ones in the same form.
+//! Queries about locks and sessions, of the kind that operators and monitoring tools make. Answers
+//! are lines of text, so that a checker can compute the expected answers in the same form.
 
 /// The subject of a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,16 +8,16 @@ pub enum Look {
     Owner { lock: String, token: u64 },
     /// Lists the locks that have claims.
     Locks {
-        /// The prefix of their names.
+        /// Lists only the locks whose names have this prefix.
         prefix: String,
-        /// Lists only the names after this one.
+        /// Lists only the locks whose names sort after this string.
         after: String,
         /// Maximum number of results.
         limit: usize,
     },
     /// Lists sessions.
     Sessions {
-        /// Lists only the sessions with a greater id.
+        /// Lists only the sessions whose id is greater than this value.
         after: u64,
         /// Maximum number of results.
         limit: usize,
@@ -26,7 +26,7 @@ pub enum Look {
     Keys { session: u64 },
 }
 
-/// The last line of a page that has more results.
+/// The line that ends a page of results if more results follow.
 pub const MORE: &str = "and more";
 
 /// Formats the answer to [`Look::Owner`]. `newest` is the newest owner's token, or 0.

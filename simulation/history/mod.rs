@@ -48,14 +48,17 @@ pub struct Fault {
     pub effective: bool,
 }
 
-/// An operation that had to succeed after the faults ended. The run tries one of each kind.
+/// An operation that had to succeed after the faults ended. The run tries one operation of each
+/// kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Liveness {
     /// The operation attempted.
     pub what: String,
-    /// The time at which a majority was repaired, from which the operation had to work.
+    /// The time at which a majority of the servers was repaired. The operation's time limit counts
+    /// from then.
     pub from: Time,
-    /// The time at which the operation succeeded, if that was within the bound.
+    /// The time at which the operation succeeded, or `None` if it didn't succeed within the time
+    /// limit.
     pub done: Option<Time>,
     /// The last error.
     pub last: String,
@@ -64,7 +67,7 @@ pub struct Liveness {
 /// The record of one world.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// The clients' calls, in order of their ends.
+    /// The clients' calls, sorted by end time.
     pub calls: Vec<Call>,
     /// The moments at which clients found that they owned a lock, in order of time.
     pub beliefs: Vec<Belief>,
@@ -74,15 +77,17 @@ pub struct History {
     pub watches: Vec<Watch>,
     /// The leaders that observers of elections saw, in order of time.
     pub observed: Vec<Observed>,
-    /// The callers' waits for grants and leaders, in order of their ends.
+    /// The periods in which callers waited to be notified of a grant or a new leader, sorted by end
+    /// time.
     pub waits: Vec<Wait>,
     /// The unanswered attempts of numbered puts, in order of time.
     pub lost_answers: Vec<LostAnswer>,
     /// The restores from backups, in order of time.
     pub restores: Vec<Restore>,
-    /// The times at which faults of clients' messages or connections began (true) or ended (false).
+    /// The times at which faults in clients' messages or connections began or ended. The flag is
+    /// true when they begin.
     pub client_trouble: Vec<(Time, bool)>,
-    /// The observations of processes that use the patterns, in order of time.
+    /// The observations recorded by processes that use the patterns, in order of time.
     pub patterns: Vec<patterns::Noted>,
     /// The connections of ZooKeeper clients, in the order in which they began.
     pub zookeeper: Vec<zookeeper::Connection>,
@@ -92,31 +97,32 @@ pub struct History {
     pub entries: BTreeMap<u64, Entry>,
     /// Each replica's applied entries and installed snapshots, in order of time.
     pub applied: Vec<Applied>,
-    /// Indexes of entries, each with a time by which some replica had certainly applied it. Used
-    /// where no replica reports the entries that it applies.
+    /// Indexes of entries, each with a time by which that entry had certainly been applied on some
+    /// replica. Used when replicas don't report what they apply, as with real processes.
     pub known: Vec<(u64, Time)>,
     /// The servers' reports of their own state, in order of time.
     pub accounts: Vec<Account>,
     /// The differences between replicas, in order of time.
     pub differences: Vec<Difference>,
-    /// The servers' unrequested exits, in order of time.
+    /// The server exits that nobody requested, in order of time.
     pub failures: Vec<Failure>,
     /// The servers' readiness and alarms, in order of time.
     pub health: Vec<Health>,
     /// True if a disk was rolled back, a member has applied an entry wrongly, or the cluster was
-    /// restored. Only the checkers `agreement` and `progress` apply then.
+    /// restored. In that case, only the `agreement` and `progress` checkers run.
     pub is_beyond_assumptions: bool,
     /// The servers' warnings.
     pub complaints: Vec<Complaint>,
-    /// The observed leaderships, in order of their starts.
+    /// The observed leaderships, sorted by start time.
     pub leaders: Vec<Led>,
     /// The samples of the logs on disk, in order of time.
     pub logs: Vec<Log>,
     /// The votes that servers sent, in order of time.
     pub votes: Vec<Voted>,
-    /// Servers that lost their disks and come back with empty ones, in order of time.
+    /// The servers that lost their disks and returned with empty disks, in order of time.
     pub lost_disks: Vec<(Server, Time)>,
-    /// The feature level that each server supports from each start on, in order of time.
+    /// The feature level that a server supported, recorded each time a server starts. In order of
+    /// time.
     pub levels: Vec<Level>,
     /// The sets of voters, in order of their log indexes. If the list is empty, the checkers don't
     /// count quorums.
@@ -131,16 +137,16 @@ pub struct History {
     pub weather: Vec<Weather>,
     /// The operations that had to succeed at the end.
     pub liveness: Vec<Liveness>,
-    /// The keyspace at the end, claims included, read linearizably.
+    /// All keys, including claims, as a linearizable read found them at the end of the run.
     pub last: Vec<Seen>,
-    /// The revision of the final read; 0 stands for the end of the log.
+    /// The revision of the final read. 0 means the last revision in the log.
     pub last_revision: u64,
-    /// True if no clock drifted by more than the allowance.
+    /// True if no clock drifted by more than the maximum that the guarantees allow.
     pub clocks_within_allowance: bool,
     /// The greatest drift of any clock from true time, in parts per million.
     pub drift_ppm_max: u64,
-    /// Parts of the public API that clients used, as [`Api`](crate::report::api::Api) numbers them.
-    /// Empty if the run doesn't track them.
+    /// The parts of the public API that clients used, each identified by its number in
+    /// [`Api`](crate::report::api::Api). Empty if the run doesn't track API use.
     pub used: BTreeSet<u16>,
     /// The time at which the world ended.
     pub end: Time,

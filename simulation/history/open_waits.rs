@@ -1,8 +1,8 @@
-//! Records callers' waits, and the faults that can excuse them.
+//! Records how long callers waited for notifications, and the faults that can excuse a long wait.
 
 use super::{Awaited, ClientId, LostAnswer, Recorder, Server, Wait};
 
-/// A wait that is recorded when it is dropped.
+/// A wait in progress. Dropping this handle ends the wait and records it.
 #[derive(Debug)]
 pub struct OpenWait {
     recorder: Recorder,

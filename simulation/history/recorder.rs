@@ -15,7 +15,7 @@ use super::{
     zookeeper,
 };
 
-/// A handle to a growing history. Clones share it.
+/// A handle to a growing history. All clones refer to the same history.
 #[derive(Clone)]
 pub struct Recorder {
     inner: Arc<Inner>,
@@ -28,8 +28,8 @@ struct Inner {
 
 struct Book {
     history: History,
-    /// Sessions whose opening is already recorded. A retry gets the same reply, and mustn't count
-    /// twice.
+    /// Sessions whose opening is already recorded. A retried request to open a session gets the
+    /// same reply again, which mustn't be recorded as a second opening.
     opened: BTreeSet<u64>,
     closed: bool,
 }
@@ -41,7 +41,7 @@ impl fmt::Debug for Recorder {
 }
 
 impl Recorder {
-    /// Creates an empty history. `clock` returns true time.
+    /// Creates an empty history. `clock` must return the true time, unaffected by clock drift.
     #[must_use]
     pub fn new(clock: impl Fn() -> Time + Send + Sync + 'static) -> Self {
         Self { inner: Arc::new(Inner { clock: Box::new(clock), book: Mutex::default() }) }
@@ -69,15 +69,15 @@ impl Recorder {
     }
 
     /// Records a call that started at `since`. Use it for calls that the client library makes by
-    /// itself, of which the worker learns only afterwards.
+    /// itself, since the worker learns of those calls only afterwards.
     #[must_use]
     pub fn call_since(&self, client: ClientId, since: Time, action: Action) -> OpenCall {
         OpenCall { recorder: self.clone(), call: Some((client, since, action)) }
     }
 
-    /// Records that a client believes it owns a lock, if `is_owner` returns true. The time is taken
-    /// before the check, so a client that is delayed afterwards is never recorded as an owner at a
-    /// time when it no longer was one.
+    /// Records that a client believes it owns a lock, if `is_owner` returns true. The timestamp is
+    /// taken before `is_owner` is called. Otherwise a client that is delayed after the check could
+    /// be recorded as the owner at a time when it had already lost the lock.
     pub fn belief(
         &self,
         client: ClientId,
@@ -95,7 +95,8 @@ impl Recorder {
         owns
     }
 
-    /// Records a watch of a prefix from a revision on. With 0, it starts at the next change.
+    /// Records a new watch on a prefix, starting at the revision `from`. If `from` is 0, the watch
+    /// starts at the next change.
     #[must_use]
     pub fn watch(&self, client: ClientId, prefix: &str, from: u64, snapshot: bool) -> OpenWatch {
         let (start, prefix) = (self.now(), prefix.to_owned());
@@ -115,7 +116,7 @@ impl Recorder {
         self.write(|book| book.history.observed.push(observed));
     }
 
-    /// Records an observation of a process that uses a pattern.
+    /// Records an observation made by a process that uses a pattern.
     pub fn pattern(&self, client: ClientId, process: u64, note: Note) {
         let noted = Noted { at: self.now(), client, process, note };
         self.write(|book| book.history.patterns.push(noted));
@@ -153,7 +154,7 @@ impl Recorder {
         self.write(|book| book.history.renewals.push(renewed));
     }
 
-    /// Records an injected fault. It is `effective` if it changed something.
+    /// Records an injected fault. `effective` is true if the fault changed something.
     pub fn fault(&self, kind: &'static str, what: impl Into<String>, effective: bool) {
         let fault = Fault { at: self.now(), kind, what: what.into(), effective };
         self.write(|book| book.history.faults.push(fault));
@@ -192,8 +193,8 @@ impl Recorder {
         self.write(|book| (book.history.last, book.history.last_revision) = (seen, revision));
     }
 
-    /// Records the greatest deviation of a clock's rate from true time, and whether it is within
-    /// the allowance. The history keeps the greatest value reported.
+    /// Records a clock's drift from true time, in parts per million, and whether that drift is
+    /// within the allowed maximum. The history keeps the greatest drift reported.
     pub fn drift(&self, ppm: u64, within_allowance: bool) {
         self.write(|book| {
             let history = &mut book.history;
@@ -218,7 +219,8 @@ impl Recorder {
         self.write(|book| book.history.differences.push(difference));
     }
 
-    /// Records that a server exited unasked. It is `excused` if its disk had failed.
+    /// Records that a server exited although nobody asked it to. `excused` is true if its disk had
+    /// failed.
     pub fn failed(&self, server: Server, why: String, excused: bool) {
         let failure = Failure { at: self.now(), server, why, excused };
         self.write(|book| book.history.failures.push(failure));
@@ -236,7 +238,8 @@ impl Recorder {
         self.write(|book| book.history.levels.push(Level { at, server, level }));
     }
 
-    /// Records the voters from this entry on: one group, or two during a membership change.
+    /// Records the voters that are in effect starting at the entry `index`. There is one group of
+    /// voters, or two groups during a membership change.
     pub fn voters(&self, index: u64, groups: Vec<Vec<Server>>) {
         self.write(|book| book.history.voters.push(Voters { index, groups }));
     }
@@ -253,19 +256,21 @@ impl Recorder {
         true
     }
 
-    /// Records that this entry was applied by this time, as inferred from outside the servers.
+    /// Records that the entry `index` had been applied by the time `at`, as inferred from
+    /// observations outside the servers.
     pub fn known(&self, index: u64, at: Time) {
         self.write(|book| book.history.known.push((index, at)));
     }
 
-    /// Records that a server begins to lead. It may lead again in the same term, after it has lost
-    /// and regained its majority.
+    /// Records that a server begins to lead. This can happen twice in one term, if the server loses
+    /// its majority and regains it.
     pub fn begins_to_lead(&self, server: Server, term: u64) {
         let now = self.now();
         self.write(|book| book.history.leaders.push(Led { server, term, from: now, until: now }));
     }
 
-    /// Records that a server leads now, and extends its current leadership.
+    /// Records that a server is still the leader, by extending its current leadership record to the
+    /// present.
     pub fn leads(&self, server: Server, term: u64) {
         let now = self.now();
         self.write(|book| {
@@ -352,8 +357,8 @@ impl Recorder {
     }
 }
 
-/// Fills in missing session ids. A client that opens its own session for a lock doesn't report the
-/// id, but the log shows which session was granted the token.
+/// Fills in missing session ids. When the client library opens a session implicitly for a lock, it
+/// doesn't report the session's id, but the log shows which session was granted the token.
 fn name_sessions(history: &mut History) {
     let granted: BTreeMap<(&str, u64), u64> = history
         .entries
@@ -411,7 +416,7 @@ impl Drop for OpenCall {
     }
 }
 
-/// A handle to a recorded watch. Clones share it.
+/// A handle to a recorded watch. All clones refer to the same watch.
 #[derive(Clone, Debug)]
 pub struct OpenWatch {
     recorder: Recorder,

@@ -1,30 +1,34 @@
-//! The commands, beliefs and messages of Redis clients, and the log's changes of their keys.
+//! The commands, beliefs and messages of Redis clients, and the changes to Redis keys in the log.
 
 use std::collections::BTreeMap;
 
 use super::{ClientId, Server, Time};
 
-/// The prefix of the keys whose changes the history records, as a Redis client names them.
+/// The history records changes only to keys with this prefix. The prefix applies to key names as
+/// Redis clients see them.
 pub const PREFIX: &str = "sim:";
-/// The channel of all messages. Each message is unique, and is enclosed in square brackets.
+/// The channel on which all messages are published. Each message is unique, and is enclosed in
+/// square brackets.
 pub const CHANNEL: &str = "news";
-/// For a lock that uses `TIME`, how much longer its key lives than its holder's deadline.
+/// For a lock that is based on `TIME`: how long the lock's key stays after the holder's deadline
+/// has passed.
 pub const KEY_OUTLASTS_MS: u64 = 1_000;
 
 /// Everything that concerns Redis in one world.
 #[derive(Clone, Debug, Default)]
 pub struct Redis {
-    /// The clients' calls, in order of their starts.
+    /// The clients' calls, sorted by start time.
     pub calls: Vec<Call>,
     /// The states of the keys, in order of the log.
     pub states: Vec<KeyState>,
     /// The moments at which holders believed that they had a lock, in order of time.
     pub beliefs: Vec<Belief>,
-    /// The subscriptions, in order of their starts.
+    /// The subscriptions, sorted by start time.
     pub subscriptions: Vec<Subscription>,
 }
 
-/// A command, script or transaction on one key. A `holder` is unique to one attempt to take a lock.
+/// A command, script or transaction on one key. Each attempt to take a lock uses a new, unique
+/// `holder` string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     Get,
@@ -43,34 +47,35 @@ pub enum Command {
     Token {
         holder: String,
     },
-    /// Adds to the key's remaining time, as redis-py's `extend` does. Returns the remaining time
-    /// from before.
+    /// Increases the key's TTL, as redis-py's `extend` does. Returns the TTL that remained before
+    /// the increase.
     Extend {
         extra_ms: u64,
     },
-    /// Sets the TTL of a string that has the holder's value.
+    /// Sets the key's TTL, but only if the key's value equals `holder`.
     Renew {
         holder: String,
         ttl_ms: u64,
     },
-    /// Deletes a string that has the holder's value.
+    /// Deletes the key, but only if its value equals `holder`.
     Release {
         holder: String,
     },
-    /// Takes or reenters a hash lock, as Redisson does. Returns nil on success, or else the
-    /// remaining time of the other holder.
+    /// Takes or reenters a lock that is stored as a hash, as Redisson does. Returns nil on success.
+    /// If another holder has the lock, returns the lock's remaining TTL.
     Enter {
         holder: String,
         ttl_ms: u64,
     },
-    /// Decrements the holder's count in a hash lock. The last decrement deletes the lock, publishes
-    /// the holder's name, and returns 1.
+    /// Decrements the holder's count in a lock that is stored as a hash. The last decrement deletes
+    /// the lock, publishes the holder's name, and returns 1.
     Leave {
         holder: String,
         ttl_ms: u64,
     },
-    /// Takes or renews a lock whose deadline is a score from `TIME`, as Symfony does. Returns the
-    /// time that the script read, negated if another holder has the lock.
+    /// Takes or renews a lock as Symfony does: a script computes the deadline from `TIME`, and
+    /// stores it as a score in a sorted set. Returns the time that the script read, negated if
+    /// another holder has the lock.
     TakeByTime {
         holder: String,
         ttl_ms: u64,
@@ -120,7 +125,7 @@ pub struct Call {
     pub client: ClientId,
     pub server: Server,
     pub start: Time,
-    /// The time of the reply, or the start if none came.
+    /// The time of the reply, or the call's start time if no reply came.
     pub end: Time,
     pub key: String,
     pub command: Command,
@@ -145,8 +150,8 @@ pub struct Stored {
     pub token: u64,
 }
 
-/// A key's state from a log entry on. If an entry deletes a key and creates it again, two states
-/// are recorded.
+/// The state in which a log entry left a key. If an entry deletes a key and creates it again, two
+/// states are recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyState {
     pub index: u64,

@@ -1,4 +1,5 @@
-//! The locks and sessions of a backup, beside those of a cluster that was restored from it.
+//! The locks and sessions in a backup, and those in the cluster restored from that backup, for
+//! comparison.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,8 @@ pub struct Restore {
     pub restored: Tokens,
     /// The token of the first new claim.
     pub first_token: u64,
-    /// The TTL of each session in the backup that isn't attached to a connection.
+    /// The TTL of each session in the backup, except for sessions that are attached to a
+    /// connection.
     pub ttls_ms: BTreeMap<u64, u64>,
     /// The remaining time of each session in the restored cluster.
     pub lives_ms: BTreeMap<u64, u64>,

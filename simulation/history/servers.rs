@@ -9,64 +9,68 @@ use super::{Mode, Server, Time, Version};
 /// The effects of one log entry on the state, as reported by the first replica that applied it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Entry {
-    /// The changes, in order; claims are keys too.
+    /// The key changes, in order. Claims are stored as keys, so their changes are included.
     pub changes: Vec<Version>,
     /// The written keys as the state stores them. Empty unless a replica reported the entry.
     pub versions: Vec<KeyVersion>,
-    /// Revisions that a reply named, but that may have no change of their own, such as the target
-    /// of a jump.
+    /// Revisions that appeared in a reply but may not have changed any key, such as the revision
+    /// that an `Advance` jumps to.
     pub advanced: Vec<u64>,
     /// Sessions that expired.
     pub expired: Vec<u64>,
     /// Sessions that were opened, with their TTLs in milliseconds.
     pub opened: Vec<(u64, u64)>,
-    /// Sessions that this entry opened, or whose retried opening it answered, and that are alive
-    /// afterwards. Each comes with its TTL. A late retry can reopen a closed session.
+    /// Sessions for which this entry had an open request (a first attempt or a retry), and which
+    /// are alive after the entry. Each is paired with its TTL. A late retry can reopen a closed
+    /// session.
     pub alive: Vec<(u64, u64)>,
     /// Claims that became owners: name, session, token.
     pub granted: Vec<(String, u64, u64)>,
     /// Claims that ended: name, session, token.
     pub ended: Vec<(String, u64, u64)>,
-    /// Claims as reported to their callers: name, session, token, mode. A repeated claim appears in
-    /// several entries. Without this list, checkers take a claim's mode from the calls, where those
-    /// state it.
+    /// Claims as reported to their callers: name, session, token, mode. A claim that is requested
+    /// again appears in several entries. If this list is empty, checkers take a claim's mode from
+    /// the calls that specify it.
     pub claimed: Vec<(String, u64, u64, Mode)>,
-    /// Sessions that were renewed. If no entry has any, the checkers don't check for late expiry.
+    /// Sessions that were renewed. If this list is empty in every entry, the checkers don't check
+    /// for late expiry.
     pub renewed: Vec<u64>,
-    /// Sessions that were closed. Those that expired aren't among them.
+    /// Sessions that were closed explicitly. Expired sessions aren't included.
     pub closed: Vec<u64>,
-    /// Semaphores whose permits were set, each with the new number. With 0, the number that the
-    /// claims state applies again.
+    /// Semaphores whose permits were set, each with the new number. 0 clears the setting, so that
+    /// the number given in each claim applies again.
     pub permits: Vec<(String, u32)>,
     /// The new revisions of the access rules, each with the keyspace's revision at that point.
     pub rules: Vec<(u64, u64)>,
     /// Sessions that were attached to a connection: session, connection, and the keyspace's
     /// revision at that point.
     pub attached: Vec<(u64, u64, u64)>,
-    /// The feature level that one of the entry's requests needs, if that is above the cluster's.
+    /// The feature level that one of the entry's requests needs, if that level is higher than the
+    /// cluster's feature level.
     pub needed: Option<u32>,
     /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
     /// The state's clock after the entry, in milliseconds. `None` unless a replica reported the
     /// entry.
     pub clock_ms: Option<u64>,
-    /// The leader's timestamp on the entry, in milliseconds; 0 if it has none, or if no replica
-    /// reported it.
+    /// The leader's timestamp on the entry, in milliseconds. 0 if the entry has no timestamp, or if
+    /// no replica reported the entry.
     pub stamp_ms: u64,
 }
 
 /// A difference between the states of two servers after the same entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The time of detection: as soon as the second server reached the entry.
+    /// The time at which the difference was detected, which is when the second server reached the
+    /// entry.
     pub at: Time,
     pub index: u64,
     /// The server that reached the entry second.
     pub server: Server,
     /// The server that reached it first.
     pub other: Server,
-    /// One line for each difference, in terms of keys, sessions and locks. Empty if the hashes
-    /// differ, although the states would give equal snapshots.
+    /// One line for each difference, in terms of keys, sessions and locks. Empty if only the hashes
+    /// differ, while snapshots of the two states would be equal.
     pub what: Vec<String>,
 }
 
@@ -89,7 +93,7 @@ pub struct Failure {
     pub server: Server,
     /// The error that the server reported.
     pub why: String,
-    /// The exit is allowed, because the server's disk had failed, was full or was corrupt.
+    /// True if the exit is allowed, because the server's disk had failed, was full or was corrupt.
     pub excused: bool,
 }
 
@@ -97,7 +101,7 @@ pub struct Failure {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Applied {
     pub server: Server,
-    /// Counts the server's starts, from 1.
+    /// How many times the server has been started so far. 1 for the first start.
     pub life: u32,
     pub at: Time,
     pub index: u64,
@@ -131,7 +135,7 @@ pub struct Level {
     pub level: u32,
 }
 
-/// An observation of a server as leader.
+/// A period during which a server was observed to be the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Led {
     pub server: Server,
@@ -142,21 +146,22 @@ pub struct Led {
     pub until: Time,
 }
 
-/// The delay and loss of messages between servers, from a time on.
+/// The delay and loss of messages between servers, valid from the time `at` until the next record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weather {
     pub at: Time,
-    /// The longest total delay from slow links, message faults, syncs and slow applies.
+    /// The longest delay that faults can add in total, summed over slow links, delayed messages,
+    /// slow syncs and slow applies.
     pub late: Time,
     /// True if some messages or answers get lost.
     pub lossy: bool,
 }
 
-/// The voters from a log entry on.
+/// The voters that are in effect starting at a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voters {
     pub index: u64,
-    /// The voters: one group, or two while they are being changed.
+    /// The voters: one group, or two groups during a membership change.
     pub groups: Vec<Vec<Server>>,
 }
 

@@ -4,10 +4,10 @@ use super::{ClientId, Server, Time};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Awaited {
-    /// The grant of this session's claim.
+    /// The caller waits until this session's claim is granted.
     Grant { lock: String, session: u64 },
-    /// Each change of an election's leader or its value. `observer` identifies the observer, as in
-    /// [`super::Observed`].
+    /// The caller waits for each change of an election's leader or of the leader's value.
+    /// `observer` identifies the observer, as in [`super::Observed`].
     Leader { election: String, observer: u64 },
 }
 
@@ -16,7 +16,7 @@ pub enum Awaited {
 pub struct Wait {
     /// The caller's machine.
     pub client: ClientId,
-    /// The only server that the caller asked. `None` if it moves between servers.
+    /// The only server that the caller asked. `None` if the caller can move between servers.
     pub server: Option<Server>,
     /// The start of the call.
     pub from: Time,
@@ -29,8 +29,8 @@ pub struct Wait {
 /// answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LostAnswer {
-    /// The time at which the client gave the attempt up.
+    /// The time at which the client gave up on the attempt.
     pub at: Time,
-    /// The session that numbered the put.
+    /// The session under which the put got its sequence number.
     pub session: u64,
 }

@@ -1,4 +1,4 @@
-//! The messages that watchers and observers of elections received.
+//! The messages that were received by watchers and by election observers.
 
 use ringfence_core::KeyVersion;
 
@@ -24,13 +24,15 @@ impl From<&KeyVersion> for Version {
 /// A message that a watcher received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
-    /// The state of the watch's range at a revision. It replaces all earlier messages.
+    /// The state of the watch's range at a revision. The watcher discards what it knew from earlier
+    /// messages.
     Snapshot { revision: u64, found: Vec<Seen> },
     /// The changes of one or more whole revisions.
     Events(Vec<Version>),
     /// The watcher has received everything up to this revision.
     Progress { revision: u64 },
-    /// The watch ended because its revision was compacted. Holds the oldest remaining revision.
+    /// The watch ended because its revision was compacted. `oldest` is the oldest revision that is
+    /// still available.
     Compacted { oldest: u64 },
     /// The watch ended for another reason.
     Failed(String),
@@ -64,15 +66,16 @@ pub struct Watch {
     pub start: Time,
     /// The prefix of the watched keys.
     pub prefix: String,
-    /// The first revision asked for; 0: from the next change on.
+    /// The first revision that the watch asked for. 0 means that the watch starts at the next
+    /// change.
     pub from: u64,
     /// True if the watch asked for a snapshot first.
     pub snapshot: bool,
     pub wants: Wants,
     /// The messages received, in order, each with its time.
     pub told: Vec<(Time, Told)>,
-    /// The watch stayed open and undisturbed until all activity had stopped at the world's end, so
-    /// it must have seen every change.
+    /// True if the watch stayed open and undisturbed until all activity had stopped at the end of
+    /// the run. Such a watch must have seen every change.
     pub to_the_end: bool,
 }
 

@@ -24,7 +24,7 @@ pub struct Connection {
     pub pongs: Vec<Time>,
 }
 
-/// A message, or the conclusion that the client drew from one.
+/// A message, or the conclusion that the client drew from a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// The client sent a request. Its xid is unique on the connection.
@@ -33,28 +33,30 @@ pub enum Message {
     Reply { xid: i32, zxid: u64, answer: Answer },
     /// The client read an event of a watch.
     Event(EventKind, String),
-    /// The client owns the lock, since its node was the first in a listing at `zxid`.
+    /// The client owns the lock, since its node was first among the lock's children when the client
+    /// listed them at `zxid`.
     Owns { path: String, czxid: u64, zxid: u64 },
 }
 
-/// A request. All its strings are paths.
+/// A request. All strings in a request are paths.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
-    /// One change, or a multi of several.
+    /// A single change, or a `multi` request with several changes.
     Write(Vec<Change>),
     /// A read, which may set a one-shot watch.
     Read { kind: ReadKind, path: String, watch: bool },
-    /// Brings the server up to date.
+    /// A `sync` request, which makes the server catch up with the leader.
     Sync,
     /// Sets a persistent or recursive watch.
     AddWatch(WatchKind, String),
-    /// Restores the watches of an earlier connection, as of `zxid`.
+    /// Restores the watches of an earlier connection. `zxid` is the newest zxid that the client has
+    /// seen.
     SetWatches { zxid: u64, watches: Vec<(WatchKind, String)> },
     /// Ends the session.
     Close,
 }
 
-/// A change to one node. No two changes have the same data.
+/// A change to one node. No two changes write the same data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Creates a node. With `is_queued`, the node is ephemeral and sequential.
@@ -96,7 +98,7 @@ pub enum EventKind {
 pub enum Answer {
     /// The request succeeded.
     Done,
-    /// A node, with its data if the request asked for it.
+    /// A node, with its data if the request asked for the data.
     Node { data: Option<String>, stat: Stat },
     /// The sorted names of a node's children.
     Children(Vec<String>),
@@ -115,7 +117,7 @@ pub struct Stat {
     pub czxid: u64,
     /// The revision that last wrote the node's data.
     pub mzxid: u64,
-    /// The revision that last created or deleted a child, or else `czxid`.
+    /// The revision that last created or deleted a child, or `czxid` if the node never had a child.
     pub pzxid: u64,
     /// The leader's wall clock at `czxid`, in milliseconds.
     pub ctime: u64,
@@ -135,21 +137,21 @@ pub struct Stat {
     pub children: u64,
 }
 
-/// Returns the path of a node's parent; empty for the root's children.
+/// Returns the path of a node's parent. The root's path is the empty string.
 #[must_use]
 pub fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(parent, _)| parent)
 }
 
 impl Request {
-    /// The changes of a write; none for other requests.
+    /// Returns the changes that a write request makes. Empty for other requests.
     #[must_use]
     pub fn changes(&self) -> &[Change] {
         if let Self::Write(changes) = self { changes } else { &[] }
     }
 
-    /// Returns the watch that this request has set, given its answer. Only reads and `addWatch` set
-    /// one.
+    /// Returns the watch that this request has set, given its answer. Only reads and `addWatch` can
+    /// set a watch.
     #[must_use]
     pub fn watch(&self, answer: &Answer) -> Option<(WatchKind, &str)> {
         match (self, answer) {
@@ -182,7 +184,7 @@ impl Change {
 }
 
 impl WatchKind {
-    /// Returns true if the watch stays after an event.
+    /// Returns true if the watch stays active after it has delivered an event.
     #[must_use]
     pub fn persists(self) -> bool {
         matches!(self, Self::Persistent | Self::Recursive)

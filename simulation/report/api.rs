@@ -1,5 +1,5 @@
-//! Tracks which calls, request fields and enum values of the public API the workload uses. The
-//! checkers can't find bugs in the unused parts.
+//! Tracks which parts of the public API the workload uses: calls, request fields and enum values.
+//! The checkers can't find bugs in the unused parts.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,8 +17,8 @@ pub type Part = u16;
 /// The parts of the public API, read from its descriptors.
 #[derive(Debug, Default)]
 pub struct Api {
-    /// Names of all parts, in the order in which the descriptors have them: `Kv.Put`,
-    /// `PutRequest.key`, `ClaimMode.SHARED`.
+    /// Names of all parts, in the order in which they appear in the descriptors. Examples:
+    /// `Kv.Put`, `PutRequest.key`, `ClaimMode.SHARED`.
     parts: Vec<String>,
     calls: BTreeMap<String, Call>,
     requests: BTreeMap<String, BTreeMap<u32, Field>>,
@@ -110,7 +110,8 @@ impl Api {
         }
     }
 
-    /// Lists the unused calls, and the unused fields and values of the used calls.
+    /// Lists the calls that were never used. For calls that were used, lists the fields and enum
+    /// values that were never set.
     #[must_use]
     pub fn unused(&self, used: &BTreeSet<Part>) -> Vec<&str> {
         let mut wanted: BTreeSet<Part> = self.calls.values().map(|call| call.part).collect();
@@ -131,7 +132,8 @@ impl Api {
         }
     }
 
-    /// Returns the parts that a request of this call uses.
+    /// Returns the parts of the API that an encoded request uses. `path` is the gRPC path of its
+    /// call.
     #[must_use]
     pub fn used(&self, path: &str, request: &[u8]) -> BTreeSet<Part> {
         let mut used = BTreeSet::new();
@@ -142,7 +144,8 @@ impl Api {
         used
     }
 
-    /// Adds the fields that are set in an encoded message to `used`. Stops at the first error.
+    /// Decodes a message, and adds each field that is set to `used`. Stops at the first decoding
+    /// error.
     fn read(&self, name: &str, mut bytes: &[u8], used: &mut BTreeSet<Part>) -> Option<()> {
         let fields = self.requests.get(name)?;
         while !bytes.is_empty() {

@@ -1,4 +1,5 @@
-//! Flattens a history into events, each with a time and a lane.
+//! Flattens a history into events, each with a time and a lane (the part of the world in which it
+//! happened).
 
 use std::collections::{BTreeMap, btree_map::Entry as Place};
 
@@ -8,7 +9,7 @@ use crate::history::{Applied, Condition, Entry, History, Machine, Server, Time};
 /// Where an event happened. Each lane is a column or row of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// A fault, or a change of a link.
+    /// A fault, or a link being cut or repaired.
     World,
     /// An event on this server.
     Server(Server),
@@ -139,8 +140,8 @@ impl Events {
 
     fn applied(&mut self, history: &History) {
         let mut told = BTreeMap::new();
-        // For each server, the event into which its latest entries were merged: the event's
-        // position, and the first and last index.
+        // For each server, the event that collects its most recently applied entries, as (position
+        // of the event in the list, index of the first entry, index of the last entry).
         let mut runs: BTreeMap<Server, (usize, u64, u64)> = BTreeMap::new();
         for by in &history.applied {
             let news = match (told.entry(by.index), history.entries.get(&by.index)) {
@@ -186,8 +187,8 @@ impl Events {
         }
     }
 
-    /// Adds an event for the first and the last time at which each client believed that it owned a
-    /// lock.
+    /// For each client and lock, adds events for the first and the last time at which the client
+    /// believed that it owned the lock.
     fn beliefs(&mut self, history: &History) {
         let mut spans: BTreeMap<(u32, &str, u64), (Time, Time)> = BTreeMap::new();
         for belief in &history.beliefs {
@@ -215,7 +216,7 @@ impl Events {
     }
 }
 
-/// Formats a link's end: `2` is a server, and `c2` a client.
+/// Formats a machine at one end of a link: `2` for server 2, and `c2` for client 2.
 #[must_use]
 pub fn machine(machine: Machine) -> String {
     match machine {

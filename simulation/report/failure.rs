@@ -1,5 +1,5 @@
 //! Formats a failure: the violation, the servers' condition, the nearby events, and the command
-//! that repeats it. The cause should be on the first screen.
+//! that reproduces the failure. The cause should be visible without scrolling.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,8 +18,8 @@ const EVENTS_BEFORE: usize = 16;
 const EVENTS_AFTER: usize = 4;
 /// Maximum length of an event's text, in characters.
 const WIDTH: usize = 110;
-/// A number with at least this many digits is taken for a session id. Those are random, whereas
-/// revisions and tokens count from 1.
+/// A number with at least this many digits is assumed to be a session id. Session ids are random,
+/// whereas revisions and tokens count from 1.
 const SESSION_DIGITS_MIN: usize = 12;
 /// The checkers that report unavailability.
 const AVAILABILITY: [&str; 3] = ["progress", "no end", "no end in real time"];
@@ -44,7 +44,7 @@ pub fn failure_text(history: &History, seed: u64, verdict: &Verdict, options: &s
     text
 }
 
-/// Like [`failure_text`], but without the commands.
+/// Like [`failure_text`], but without the commands that reproduce the failure.
 #[must_use]
 pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> String {
     let mut broken: Vec<&Broken> = verdict.broken.iter().collect();
@@ -70,7 +70,7 @@ pub fn failure_details(history: &History, seed: u64, verdict: &Verdict) -> Strin
     text
 }
 
-/// Describes a server's condition at a time, with the reason if it has exited.
+/// Describes a server's condition at the time `at`. If the server has exited, includes the reason.
 fn server_status(history: &History, server: Server, at: Time) -> String {
     let me = Machine::Server(server);
     let mut condition = "not started yet".to_owned();
@@ -113,7 +113,8 @@ fn server_status(history: &History, server: Server, at: Time) -> String {
     shortened(&condition)
 }
 
-/// Lists the servers' warnings near that time, newest first. They often explain a client's failure.
+/// Lists the warnings that servers logged around the time `at`, newest first. They often explain a
+/// client's failure.
 fn complaints(history: &History, at: Time) -> String {
     let mut then: Vec<_> = history
         .complaints
@@ -145,7 +146,8 @@ fn around(history: &History, first: &Broken) -> String {
             Lane::Server(id) => format!("server {id}"),
             Lane::Clients => "clients".to_owned(),
         };
-        // Don't list the repaired links: they follow from the fault that has ended.
+        // Don't list each repaired link. The end of the fault already implies which links were
+        // repaired.
         let what = if event.text.starts_with("mended ") { "links mended" } else { &event.text };
         text.push_str(&format!("  {:10.6}  {place:8}  {}\n", seconds(event.at), shortened(what)));
     }
@@ -162,10 +164,11 @@ fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !(letter.is_alphanumeric() || letter == '/'))
 }
 
-/// Returns true if an event is relevant. Faults and servers' conditions always are; calls and
-/// entries only if they mention one of the subjects.
+/// Returns true if an event is relevant. Faults and changes of a server's condition are always
+/// relevant. Calls and entries are relevant only if they mention one of the subjects.
 fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
-    // Also match keys below a subject, since a claim's key lies below its lock's name.
+    // Also match keys that have a subject as their prefix, since a claim's key starts with its
+    // lock's name.
     let about = |word: &str| {
         subjects
             .iter()
@@ -173,8 +176,8 @@ fn concerns(event: &Event, subjects: &BTreeSet<&str>) -> bool {
     };
     let names_one = || words(&event.text).any(about);
     match event.lane {
-        // Skip cut links, which follow from their fault, and clock drift, which nearly every world
-        // has.
+        // Skip events about cut links, since the fault that cut them is already listed. Also skip
+        // clock drift, which nearly every world has.
         Lane::World => !["cut ", "clock "].iter().any(|kind| event.text.starts_with(kind)),
         Lane::Server(_) => subjects.is_empty() || !event.text.starts_with("applied") || names_one(),
         Lane::Clients => names_one(),
@@ -188,7 +191,8 @@ fn shortened(text: &str) -> String {
     }
 }
 
-/// Lists each other checker's first violation, and counts the rest.
+/// For each of the other checkers, lists its first violation and the number of its remaining
+/// violations.
 fn further(others: &[&Broken]) -> String {
     let mut of_each: BTreeMap<&str, (&Broken, usize)> = BTreeMap::new();
     for other in others {

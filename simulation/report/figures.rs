@@ -1,4 +1,4 @@
-//! Statistics of one world, and their sum over many.
+//! Statistics of one world, and their sum over many worlds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,8 +13,8 @@ use crate::{
     history::{Action, Ended, Entry, History, Told},
 };
 
-/// A set of at least this many seeds must hit every mark, that is, reach every rare situation that
-/// the code counts. A smaller set may miss some by chance.
+/// If at least this many seeds run, they must together hit every mark. A mark is a counter for a
+/// rare situation. Fewer seeds may miss some marks by chance.
 pub const SEEDS_FOR_ALL_MARKS: u64 = 200;
 
 /// The outcomes of one kind of operation.
@@ -49,9 +49,9 @@ pub struct Figures {
     pub faults_without_effect: u64,
     /// The number of leaderships: pairs of a term and its leader.
     pub elections: u64,
-    /// Snapshots that a server got from another and installed.
+    /// Snapshots that a server received from another server and installed.
     pub snapshots_installed: u64,
-    /// Changes of members that were acknowledged.
+    /// The number of acknowledged membership changes.
     pub membership_changes: u64,
     pub sessions_opened: u64,
     pub sessions_expired: u64,
@@ -64,11 +64,13 @@ pub struct Figures {
     pub watch_events: u64,
     /// The number of applied log entries. An entry counts once, however many replicas applied it.
     pub log_entries: u64,
-    /// The number of server starts, counting only those after which the server applied an entry.
+    /// The number of server starts, counting only the starts after which the server applied an
+    /// entry.
     pub lives: u64,
     /// The number of times that each mark (a rare situation) was hit.
     pub marks: BTreeMap<String, u64>,
-    /// Parts of the public API that clients used, as [`Api`](super::api::Api) numbers them.
+    /// The parts of the public API that clients used, each identified by its number in
+    /// [`Api`](super::api::Api).
     #[serde(skip)]
     pub used: BTreeSet<u16>,
 }
@@ -192,7 +194,7 @@ fn sum(all: &mut BTreeMap<String, u64>, more: &BTreeMap<String, u64>) {
 pub struct Broken {
     /// The checker that found the violation.
     pub checker: String,
-    /// The first moment at which the violation shows, in simulated seconds.
+    /// The earliest time at which the violation is evident, in simulated seconds.
     pub at_seconds: f64,
     /// The violation's description.
     pub what: String,
@@ -208,7 +210,8 @@ pub struct Run {
     pub passed: bool,
     /// The violations, earliest first.
     pub broken: Vec<Broken>,
-    /// The checkers that left a part of the history undecided, each with the reason.
+    /// The checkers that couldn't reach a verdict on some part of the history, each with the
+    /// reason.
     pub unknown: Vec<(String, String)>,
     /// The run's duration in real time.
     pub real_seconds: f64,
@@ -262,9 +265,11 @@ pub struct Totals {
     pub seeds: u64,
     /// The number of seeds with a violation.
     pub failed: u64,
-    /// Seconds from the first seed's start to the last one's end; several may have run at once.
+    /// Real seconds from the start of the first seed to the end of the last seed. Seeds may have
+    /// run in parallel.
     pub real_seconds: f64,
-    /// The number of seeds in which each checker left a part undecided.
+    /// For each checker, the number of seeds in which it couldn't reach a verdict on some part of
+    /// the history.
     pub unknown: BTreeMap<String, u64>,
     pub figures: Figures,
     /// A summary of each seed, in the order in which they were added.
@@ -310,7 +315,8 @@ impl Totals {
         all_marks.iter().copied().filter(|mark| !hit(mark)).collect()
     }
 
-    /// Returns an error message if enough seeds ran to hit every mark, and yet some were missed.
+    /// Returns an error message if enough seeds ran to hit every mark, and yet some marks were
+    /// never hit.
     #[must_use]
     pub fn marks_missed(&self, all_marks: &[&str]) -> Option<String> {
         let missed = self.never_hit(all_marks);

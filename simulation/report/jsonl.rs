@@ -14,7 +14,8 @@ pub fn line(run: &Run) -> serde_json::Result<String> {
 }
 
 /// Serializes the last line, without a line break: `{"totals": …, "api_unused": […]}`. The second
-/// field lists the parts of the [`Api`] that no client used, if the run tracks them.
+/// field lists the parts of the [`Api`] that no client used. It is empty if the run doesn't track
+/// API use.
 ///
 /// # Errors
 /// None in practice, as with [`line()`].

@@ -1,8 +1,8 @@
 //! Reports of a run, as text, JSON and HTML.
 //!
-//! - [`figures`]: the statistics of one world, and their sum over many.
-//! - [`text`]: the final report for people.
-//! - [`jsonl`]: the same for programs.
+//! - [`figures`]: the statistics of one world, and their sum over many worlds.
+//! - [`text`]: the final report, for people to read.
+//! - [`jsonl`]: the same report, for programs to parse.
 //! - [`api`]: the parts of the public API that the workload used.
 //! - [`events`]: a history as a list of events.
 //! - [`failure`]: a violation, with the events before it.

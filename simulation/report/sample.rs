@@ -1,5 +1,5 @@
-//! A small handwritten history for tests. Server 1 leads, is cut off and is killed. Server 2 takes
-//! over, and the lock `l` gets a new owner.
+//! A small handwritten history for tests. Server 1 is the leader until it is cut off and then
+//! killed. Server 2 takes over, and the lock `l` gets a new owner.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -102,7 +102,7 @@ pub fn history() -> History {
     }
 }
 
-/// A verdict with one violation and one undecided part.
+/// A verdict with one violation and one checker that couldn't decide.
 pub fn verdict() -> Verdict {
     let broken = Broken { checker: "one owner", at: 5 * SECOND, what: "1 and 2 own `l` <both>".to_owned() };
     Verdict { broken: vec![broken], unknown: vec![("linearizable", "too many calls at once".to_owned())] }

@@ -10,7 +10,7 @@ use super::{
 };
 
 impl Totals {
-    /// Formats the report in aligned columns. `all_marks` are the required marks.
+    /// Formats the report in aligned columns. `all_marks` are the marks that the seeds must hit.
     #[must_use]
     pub fn text(&self, all_marks: &[&str]) -> String {
         format!("{}{}{}{}", self.heading(), self.body_text(), self.marks_text(all_marks), self.api_text())
@@ -81,7 +81,7 @@ impl Totals {
 }
 
 impl Totals {
-    /// Lists the unused parts of the public API, if the run tracks them.
+    /// Lists the unused parts of the public API, if the run tracks API use.
     fn api_text(&self) -> String {
         let used = &self.figures.used;
         if used.is_empty() {
@@ -138,7 +138,7 @@ fn counts<'a>(all: impl Iterator<Item = (&'a String, &'a u64)>) -> Vec<Vec<Strin
     all.map(|(name, count)| vec![name.clone(), count.to_string()]).collect()
 }
 
-/// Formats a titled table. The first column is aligned left, and the numbers right.
+/// Formats a titled table. The first column is left-aligned, and the numbers are right-aligned.
 #[must_use]
 pub fn section(title: &str, rows: &[Vec<String>]) -> String {
     let width = rows.iter().filter_map(|row| row.first()).map(|name| name.chars().count()).max().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Describes the core's transactions for reports.
+//! Describes the state machine's transactions for reports.
 
 use ringfence_core::{
     Compare, Op, OpReply, Put, PutClaim, PutEnd, Relation, Span, Target, Txn, TxnReply,

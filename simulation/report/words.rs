@@ -1,9 +1,9 @@
-//! Describes calls and answers briefly enough for a column.
+//! Describes calls and answers in a few words, so that they fit into a report's column.
 
 use super::transactions;
 use crate::history::{Action, Answer, Ended, Look, Mode, Read, Seen, Terms, Told, Version};
 
-/// The kind of an operation, as used for counting.
+/// Returns the name under which the statistics count an operation.
 #[must_use]
 pub fn kind(action: &Action) -> String {
     let kind = match action {

@@ -1,8 +1,9 @@
 //! A learner is promoted, and the leader loses power at various moments during the promotion.
 //!
-//! Between its two steps a change needs majorities of the old and of the new voters. The next
-//! leader must finish the change. Otherwise the cluster would silently tolerate fewer failures than
-//! either set of voters does.
+//! A membership change has two steps. Between the steps, every commit needs a majority of the old
+//! voters and a majority of the new voters. The next leader must finish the change. Otherwise the
+//! cluster would silently tolerate fewer failures than it would with only the old voters or only
+//! the new voters.
 
 use std::time::Duration;
 
@@ -33,7 +34,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     }
 }
 
-/// Runs one round. Returns true if the change was half done when the leader died.
+/// Runs the scenario for one delay. Returns true if the membership change was half done when the
+/// leader died.
 async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     let all = world.servers();
     let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;

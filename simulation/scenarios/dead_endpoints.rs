@@ -1,7 +1,9 @@
-//! A waiter's member stops applying entries, and most endpoints of its client are dead.
+//! A client waits for a lock on a member that stops applying entries. Most of the client's other
+//! endpoints are dead.
 //!
-//! The other members grant the lock. The client must find one of them in time, however many
-//! endpoints never answer: clients keep the addresses of servers that were replaced long ago.
+//! The remaining members grant the lock. The client must find one of those members in time, no
+//! matter how many of its endpoints never answer. This happens in practice, because clients keep
+//! the addresses of servers that were replaced long ago.
 
 use std::time::Duration;
 
@@ -14,7 +16,8 @@ use crate::world::{Machine, World, client, until};
 const HOLDER: u32 = 1;
 const WAITER: u32 = 2;
 const DEAD: usize = 8;
-/// The time within which the waiter must learn of its grant, as in the checker `told_in_time`.
+/// The time within which the waiter must learn of its grant, the same as in the `told_in_time`
+/// checker.
 const GRANT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The sessions' TTL, long enough that none expires during the scenario.
 const TTL: Duration = Duration::from_secs(120);
@@ -46,8 +49,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     world.on_client(ABOVE, has_waiter(all.clone())).await?;
     sleep(Duration::from_secs(1)).await;
 
-    // Find the waiter's member. Only followers report `WaitBegun`, so without that event it is the
-    // leader.
+    // Find the member on which the client waits. Only followers report `WaitBegun`, so if there is
+    // no such event, the client waits on the leader.
     let mut happened = std::iter::from_fn(|| happens.try_recv().ok());
     let member = happened.find(|(.., what)| *what == Happening::WaitBegun).map_or(leader, |(_, id, _)| id);
     if member == leader {
@@ -55,8 +58,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
         let transfer = async move { client(&servers, DEADLINE)?.cluster().transfer_leader(heir).await.map_err(said) };
         world.on_client(ABOVE, transfer).await?;
     }
-    // Only delay the member's applies. If it were cut off, it would end the wait itself. If it
-    // hung, the client would notice a missed ping.
+    // Slow down the member's applies, but leave it working otherwise. A member that is cut off
+    // would end the wait itself, and a member that hangs would miss the client's pings.
     world.apply_time(member, 2 * GRANT_TIMEOUT);
     let (rest, token) = (Vec::from_iter(all.iter().copied().filter(|id| *id != member)), held.token());
     let release = async move { client(&rest, DEADLINE)?.locks().force_release("lock", token).await.map_err(said) };

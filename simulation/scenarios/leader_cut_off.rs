@@ -1,9 +1,10 @@
 //! The leader is cut off from the other servers, with a client on each side.
 //!
-//! The majority elects a new leader, and its client keeps writing under the lock that it took
-//! before. The old leader acknowledges no more writes or linearizable reads, but still answers
-//! stale reads. After the repair, all three servers reach the same state, which has every
-//! acknowledged write and no refused one. Leadership can then be transferred back.
+//! The majority elects a new leader, and the client on that side keeps writing under a lock that it
+//! took before the cut. The old leader acknowledges no more writes or linearizable reads, but still
+//! answers stale reads. After the repair, all three servers reach the same state, which contains
+//! every acknowledged write and no refused write. Leadership can then be transferred back to the
+//! old leader.
 
 use std::time::Duration;
 

@@ -1,8 +1,9 @@
-//! One server founds a cluster, which grows to three. Then the founder loses its disk.
+//! One server founds a cluster, which grows to three members. Then the founder loses its disk.
 //!
-//! Its configuration still names only itself, and it must raise an alarm about that beforehand.
-//! After the loss, the leader contacts it as soon as it starts. It must then wait to be readmitted,
-//! and must not found a second cluster.
+//! The founder's configuration still lists no other member, and the founder must raise an alarm
+//! about that before the disk is lost. When the founder restarts with an empty disk, the leader
+//! contacts it immediately. The founder must then wait to be readmitted, and must not bootstrap a
+//! second cluster.
 
 use std::time::Duration;
 
@@ -27,8 +28,8 @@ pub(super) async fn script(world: World) -> Result<(), String> {
 
     world.lose_disk(FOUNDER);
     let leader = world.on_client(ABOVE, agreed(joined, FOUNDER)).await?;
-    // Slow the readmission down, so that it outlasts the time for which the founder listens for a
-    // leader before it would found a cluster.
+    // At startup, the founder listens for a leader for a while before it bootstraps a cluster. Slow
+    // down the readmission, so that it takes longer than that wait.
     world.apply_time(leader, Duration::from_secs(1));
     world.boot(FOUNDER);
     until_true("the founder to take part", || world.takes_part(FOUNDER)).await?;

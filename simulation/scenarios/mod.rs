@@ -1,7 +1,8 @@
 //! Tests with a fixed sequence of faults, for situations that random schedules reach too rarely.
 //!
-//! Each [`Scenario`] runs in its own world. The seed still determines latencies, timeouts and the
-//! leader. A scenario fails if its own assertions do, or if a checker finds a violation.
+//! Each [`Scenario`] runs in its own world. The seed still determines latencies, timeouts and which
+//! server becomes leader. A scenario fails if one of its assertions fails, or if a checker finds a
+//! violation.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -103,8 +104,8 @@ impl Scenario {
     /// Runs the scenario on its own thread, with an optional planted mistake.
     ///
     /// # Errors
-    /// The first violation. The scenario's own failures and panics have the checker name
-    /// [`SCENARIO`].
+    /// Returns the first violation. A failed assertion or a panic in the scenario is reported under
+    /// the checker name [`SCENARIO`].
     pub fn run(&'static self, seed: u64, bug: Option<Bug>) -> Result<(), Broken> {
         let failed = |what| Broken { checker: SCENARIO, at: 0, what };
         let told = move || {

@@ -1,9 +1,10 @@
-//! During the removal of a voter, the leader is cut off with one other server. Together they are
-//! two of four old voters, and two of three new ones.
+//! During the removal of a voter, the leader is cut off with one other server. These two servers
+//! are two of the four old voters, and two of the three new voters.
 //!
 //! The scenario guards against openraft's issue 1802, a commit without a quorum during a change of
-//! members. The two servers are a majority only of the new voters. So they must commit nothing,
-//! unless the change was complete before the cut. In no case may both sides commit.
+//! members. The two servers are a majority of the new voters, but not of the old voters. So they
+//! must commit nothing, unless the change was complete before the cut. In no case may both sides of
+//! the partition commit.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Each follower in turn is cut off in one or both directions, and must catch up soon afterwards.
 //!
 //! The scenario guards against openraft's issue 1828: replication to a follower stays stuck after a
-//! partition, because an unanswered request blocks the next one. The cuts have many lengths, and
-//! strike during appends and snapshots, to leave such requests behind.
+//! partition, because an unanswered request blocks the next one. To cause such unanswered requests,
+//! the scenario cuts links during appends and snapshot transfers, and for many different durations.
 
 use std::{
     sync::Arc,
@@ -20,7 +20,8 @@ const WRITER: u32 = 1;
 /// The lengths of the cuts.
 const CUTS_MS: [u64; 7] = [20, 150, 400, 1_100, 2_500, 6_000, 20_000];
 
-/// Takes snapshots often, so that a follower needs one to catch up after the longer cuts.
+/// Configures frequent snapshots, so that a follower needs a snapshot to catch up after the longer
+/// cuts.
 pub(super) fn plan() -> Plan {
     Plan { clients: 3, snapshot_entries: 150, keep_entries: 20, ..Plan::default() }
 }
@@ -71,7 +72,7 @@ async fn write(servers: Vec<u64>, over: Arc<AtomicBool>) -> Result<(), String> {
     Ok(())
 }
 
-/// Waits until the follower has applied everything that the others have now.
+/// Waits until the follower has applied everything that the other servers have applied by now.
 async fn caught_up(all: Vec<u64>, follower: u64) -> Result<(), String> {
     let mut newest = 0;
     for id in &all {

@@ -1,8 +1,9 @@
-//! A majority loses its disks, and a cluster restored from a backup takes their addresses. One old
-//! member and two lock holders keep running.
+//! A majority of the servers lose their disks, and a cluster restored from a backup takes over
+//! their addresses. One old member and two lock holders keep running.
 //!
-//! The old cluster commits nothing more. The lock from before the backup stays taken. The holder of
-//! a later lock learns that it has lost it, and that lock's next token is higher.
+//! The old cluster commits nothing more. The lock that was taken before the backup is still held in
+//! the restored cluster. The lock that was taken after the backup is lost: its holder learns of the
+//! loss, and its next owner gets a higher token.
 
 use std::time::Duration;
 
@@ -66,7 +67,7 @@ async fn hold(servers: Vec<u64>, name: &'static str, ttl: Duration) -> Result<Lo
     client(&servers, DEADLINE)?.lock(name).ttl(ttl).acquire().await.map_err(said)
 }
 
-/// Takes a backup, and returns the first state of a cluster that is restored from it.
+/// Takes a backup, and returns the initial state of a cluster that is restored from it.
 async fn restored_state(servers: Vec<u64>) -> Result<State, String> {
     let client = client(&servers, DEADLINE)?;
     let (mut backup, mut file) = (client.cluster().backup().await.map_err(said)?, Vec::new());

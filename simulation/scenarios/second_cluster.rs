@@ -1,7 +1,9 @@
-//! A cluster of the same name takes the addresses of a member, while a client holds a lock.
+//! While a client holds a lock, a second cluster with the same name starts at the addresses of one
+//! member.
 //!
-//! Each cluster reports the other, and neither changes its leader. The holder's endpoints include
-//! that address, and yet the holder keeps its lock and writes only to its own cluster.
+//! Each cluster raises an alarm about the other, and neither changes its leader. The holder's
+//! endpoints include the second cluster's address. Even so, the holder keeps its lock and writes
+//! only to the original cluster.
 
 use std::time::Duration;
 

@@ -11,7 +11,8 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(10);
 /// The machine from which a scenario observes all servers. Its links are never cut.
 pub(super) const ABOVE: u32 = 3;
 
-/// Asks the server `through` to add the server `id`, and to make it a voter.
+/// Asks the cluster to add the server `id` and make it a voter. Sends the requests to the server
+/// `through`.
 pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<(), String> {
     let member = world.member(id);
     let add = async move {
@@ -32,7 +33,8 @@ pub(super) async fn alarm(world: &World, id: u64, kind: AlarmKind) -> Result<(),
     until_true(&format!("the alarm {} on server {id}", kind.name()), || world.has_alarm(id, kind)).await
 }
 
-/// Waits until these servers follow the same leader, other than `not`, and returns it.
+/// Waits until these servers all follow the same leader, and that leader isn't the server `not`.
+/// Returns the leader's id.
 pub(super) async fn agreed(servers: Vec<u64>, not: u64) -> Result<u64, String> {
     until("a leader", || one_leader(servers.clone(), not)).await
 }

@@ -1,5 +1,5 @@
 //! Counts the active faults for each kind of damage. If faults overlap, the damage is repaired only
-//! when the last one ends.
+//! when the last fault ends.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +12,7 @@ use crate::history::{Machine, Server};
 /// Damage that a fault does, and that can be repaired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Damage {
-    /// No message gets from the first machine to the second.
+    /// Messages from the first machine don't reach the second machine.
     Cut(Link),
     /// A machine is paused.
     Paused(Machine),
@@ -37,9 +37,9 @@ pub(super) struct Damages {
 #[derive(Debug, Default)]
 struct Inner {
     faults: BTreeMap<Damage, u32>,
-    /// The active message faults, by their numbers in the schedule.
+    /// The active message faults, keyed by their numbers in the schedule.
     messages: BTreeMap<u32, Fault>,
-    /// Servers that must run from now on, despite earlier faults.
+    /// Servers that have been repaired for good, and must keep running despite earlier faults.
     mended: BTreeSet<Server>,
 }
 
@@ -48,7 +48,8 @@ impl Damages {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds a fault that does this damage. Returns true if it is the first.
+    /// Counts one more fault that causes this damage. Returns true if no other active fault causes
+    /// it.
     pub fn begins(&self, damage: Damage) -> bool {
         let mut inner = self.inner();
         let faults = inner.faults.entry(damage).or_default();
@@ -56,7 +57,8 @@ impl Damages {
         *faults == 1
     }
 
-    /// Removes a fault that did this damage. Returns true if it was the last.
+    /// Counts one fault fewer for this damage. Returns true if no active fault causes the damage
+    /// any more.
     pub fn ends(&self, damage: Damage) -> bool {
         let mut inner = self.inner();
         let Some(faults) = inner.faults.get_mut(&damage) else { return false };
@@ -68,7 +70,8 @@ impl Damages {
         last
     }
 
-    /// Starts a message fault, or ends it with `None`. Returns all current message faults.
+    /// Starts the message fault with this number, or ends it if `fault` is `None`. Returns all
+    /// active message faults.
     pub fn messages(&self, number: u32, fault: Option<&Fault>) -> Vec<Fault> {
         let mut inner = self.inner();
         match fault {
@@ -78,17 +81,17 @@ impl Damages {
         inner.messages.values().cloned().collect()
     }
 
-    /// Returns true if a server may start after a fault. It may not while its disk is broken. Once
-    /// the faults are over, only the repaired servers may start, including one that was still
-    /// stopping during the repair.
+    /// Returns true if a server may restart after a fault. A server with a broken disk may not.
+    /// Once the fault phase is `over`, a server may restart only if it has been repaired, even if
+    /// it was still shutting down during the repair.
     pub fn may_boot(&self, server: Server, over: bool) -> bool {
         let inner = self.inner();
         let broken = [Damage::FailingSyncs(server), Damage::FullDisk(server)];
         !broken.iter().any(|damage| inner.faults.contains_key(damage)) && (!over || inner.mended.contains(&server))
     }
 
-    /// Forgets all damage, except that of the disks of servers outside `servers`. Returns the
-    /// machines that were paused.
+    /// Forgets all damage, but keeps the disk damage of servers that aren't in `servers`. Returns
+    /// the machines that were paused.
     pub fn mend(&self, servers: &[Server]) -> Vec<Machine> {
         let mut inner = self.inner();
         inner.messages.clear();

@@ -1,9 +1,10 @@
-//! Draws a schedule from a seed.
+//! Generates ("draws") a random schedule of faults from a seed.
 //!
-//! Each family has its own generator, so a new kind of fault in one family doesn't change the
-//! others. Each seed draws once, log-uniformly, which families are enabled, how often their faults
-//! occur and how long they last. So some seeds see one rare fault in an otherwise calm run, and
-//! others see a hundred overlapping faults. The two kinds of run find different bugs.
+//! Each family of faults has its own random generator, so adding a kind of fault to one family
+//! doesn't change the faults drawn for other families. The seed determines which families are
+//! enabled, how often their faults occur and how long they last. Frequencies and durations are
+//! drawn log-uniformly, so some seeds get one rare fault in an otherwise calm run, and others get a
+//! hundred overlapping faults. These two kinds of run find different bugs.
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_core::levels::LEVEL_NEWEST;
@@ -16,13 +17,13 @@ use crate::history::Machine;
 pub const SECONDS: u32 = 60;
 /// No fault strikes before this time, so that the cluster can start.
 const QUIET_MS: u64 = 1500;
-/// The greatest drift within the allowance, in parts per million. The client allows two clocks to
-/// differ by 1 %, so each must stay within less than 0.5 % of true time.
+/// The greatest clock drift that the guarantees allow, in parts per million. The client tolerates a
+/// difference of 1 % between two clocks, so each clock must drift by less than 0.5 %.
 pub const ALLOWED_PPM: i64 = 4_900;
-/// The drift of clocks that may exceed the allowance, in parts per million.
+/// The greatest clock drift in runs that may exceed the allowed drift, in parts per million.
 const WILD_PPM: i64 = 300_000;
 
-/// The internal events that can trigger any fault.
+/// The internal events that can serve as the trigger for any kind of fault.
 pub(super) const HAPPENINGS: &[Happening] = &[
     Happening::VoteWritten,
     Happening::EntriesWritten,
@@ -40,7 +41,8 @@ pub(super) const HAPPENINGS: &[Happening] = &[
 pub(super) struct Chance(SmallRng);
 
 impl Chance {
-    /// Creates an independent generator for one purpose of a seed.
+    /// Creates a generator from a seed and a purpose. Generators for different purposes are
+    /// independent.
     pub(super) fn new(seed: u64, purpose: &str) -> Self {
         Self(SmallRng::seed_from_u64(xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), seed)))
     }
@@ -50,8 +52,8 @@ impl Chance {
         self.0.random_range(0..100) < of_hundred
     }
 
-    /// Draws a number between the bounds, with each power of two equally likely. Uses only
-    /// integers, so that the result is the same on every platform.
+    /// Draws a number between the bounds, such that each range from `n` to `2n` is equally likely.
+    /// Uses only integers, so that the result is the same on every platform.
     pub(super) fn log_uniform(&mut self, least: u64, most: u64) -> u64 {
         let least = least.max(1);
         let octaves = (most.max(least) / least).ilog2();
@@ -164,12 +166,12 @@ impl Schedule {
         schedule.moments(&mut faults);
         schedule.mishaps(&mut faults);
         schedule.lie(&mut faults);
-        // These profiles never start at an older feature level, because the patterns, instance ids
-        // and the comparison of hashes all need the newest.
+        // These profiles never start at an older feature level, because they test features that
+        // need the newest level: the patterns, instance ids, and the comparison of state hashes.
         if !is_fleet && !matches!(profile, Profile::Mishaps | Profile::Lies) {
             schedule.upgrade(&mut faults);
         }
-        // Number the faults in order of time. Those that an event triggers come last.
+        // Number the faults in order of time. Faults that are triggered by an event come last.
         faults.sort_by_key(|(when, _)| match when {
             When::At(ms) => (*ms, 0),
             When::On { nth, .. } => (u64::MAX, *nth),
@@ -183,8 +185,8 @@ impl Schedule {
         u64::from(self.seconds) * 1000
     }
 
-    /// Draws the number of processes in a fleet, and faults that pause, kill and cut them off,
-    /// often for longer than a TTL.
+    /// Draws the number of processes in a fleet, and faults that pause, kill or disconnect those
+    /// processes. The faults often last longer than a session's TTL.
     fn fleet(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "fleet");
         self.clients = chance.0.random_range(3..=5);
@@ -215,14 +217,15 @@ impl Schedule {
         }
     }
 
-    /// Drops messages between servers for a third of the run. A member that requeues the claims of
-    /// a set then sometimes doesn't learn the outcome. Dying leaders alone rarely cause that.
+    /// Drops some messages between servers for a third of the run. The goal is that a member
+    /// proposes to requeue the claims of a lock set, and doesn't learn the outcome. Killing leaders
+    /// rarely achieves that.
     fn lost_requeues(&self, faults: &mut Vec<(When, Fault)>) {
         let at = Chance::new(self.seed, "lost requeues").between(0, self.millis() / 2);
         faults.push((When::At(at), Fault::Lost { of: Of::Raft, permille: 100, ms: Ms(self.millis() / 3) }));
     }
 
-    /// Draws the faults of one family, if the seed enables it.
+    /// Draws the faults of one family, if the seed enables that family.
     fn family(&self, family: Family, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, family.name());
         let stressed = self.profile.stresses(family);
@@ -285,13 +288,13 @@ impl Schedule {
         }
     }
 
-    /// Draws faults that internal events trigger.
+    /// Draws faults that are triggered by internal events.
     fn tied(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "tied");
         for _ in 0..chance.log_uniform(1, 24) {
             let Some(happening) = chance.pick(HAPPENINGS) else { return };
-            // For a rare event, pick an early occurrence. A later one might never come, and the
-            // fault wouldn't fire.
+            // For a rare event, pick an early occurrence. The event might not occur often enough to
+            // reach a later occurrence, and the fault wouldn't fire.
             let most = match happening {
                 Happening::EntriesWritten | Happening::EntriesSynced => 2000,
                 Happening::Granted | Happening::WriteForwarded => 300,
@@ -322,7 +325,8 @@ impl Schedule {
     /// faults.
     fn upgrade(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "versions");
-        // The profile `moments` always starts at the newest level, which many rare moments need.
+        // The `moments` profile always starts at the newest feature level, because many of its rare
+        // situations need that level.
         if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
@@ -339,7 +343,7 @@ impl Schedule {
     }
 
     /// In runs with membership changes, kills leaders between the two steps of a change of voters.
-    /// By chance alone, only one seed in a hundred hits that moment.
+    /// With randomly timed faults, only one seed in a hundred would kill a leader at that point.
     fn halved_changes(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "halved changes");
         let changes = faults.iter().any(|(_, fault)| fault.family() == Family::Members);

@@ -10,9 +10,9 @@ pub enum Family {
     Network,
     /// Messages that are lost, delayed, duplicated or reordered.
     Messages,
-    /// Connections of clients that break and stall.
+    /// Client connections that break or stall.
     Connections,
-    /// Processes that end, hang, and come back.
+    /// Processes that exit, hang, and restart.
     Process,
     /// Disks that are slow, full, failing or corrupt.
     Disk,
@@ -20,9 +20,10 @@ pub enum Family {
     Clocks,
     /// Members that come and go, and leadership that is handed over.
     Members,
-    /// Faults that are drawn only for a rare moment, because they are harmless at most other times.
+    /// Faults that are injected only when a specific rare situation occurs, because they are
+    /// harmless at most other times.
     Moments,
-    /// Mistakes of operators with disks and configurations, and members that apply entries wrongly.
+    /// Operator errors that involve disks or configuration, and members that apply entries wrongly.
     Mishaps,
 }
 
@@ -61,7 +62,8 @@ macro_rules! faults {
         $(#[$doc:meta])*
         $fault:ident = $name:literal in $family:ident { $($(#[$field_doc:meta])* $field:ident: $kind:ty,)* }
     )*) => {
-        /// A fault. Its field `ms`, if any, is its duration, and `whom` the server that it strikes.
+        /// A fault. In every variant that has them, the field `ms` is the fault's duration, and the
+        /// field `whom` is the affected server.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Fault { $($(#[$doc])* $fault { $($(#[$field_doc])* $field: $kind,)* },)* }
 
@@ -86,7 +88,7 @@ macro_rules! faults {
                 }
             }
 
-            /// Builds a fault from its kind, and removes its fields from `parts`.
+            /// Builds a fault of the given kind. Takes the fault's fields out of `parts`.
             pub(super) fn from_parts(kind: &str, parts: &mut Parts<'_>) -> Result<Self, String> {
                 match kind {
                     $($name => Ok(Fault::$fault { $($field: parts.take(stringify!($field))?,)* }),)*
@@ -94,7 +96,7 @@ macro_rules! faults {
                 }
             }
 
-            /// Returns milder faults, each with one field reduced.
+            /// Returns milder versions of this fault. Each version has one field reduced.
             #[must_use]
             pub fn smaller(&self) -> Vec<Fault> {
                 let mut all = Vec::new();
@@ -133,7 +135,7 @@ faults! {
     /// `clients`.
     Alone = "alone" in Network {
         whom: Whom,
-        /// The clients that reach only this server.
+        /// The clients that are cut off together with the server, and can reach only that server.
         clients: Vec<u32>,
         ms: Ms,
     }
@@ -142,12 +144,12 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
-    /// A server can receive, but its messages are lost.
+    /// A server can receive, but the messages that it sends are lost.
     Mute = "mute" in Network {
         whom: Whom,
         ms: Ms,
     }
-    /// A set of servers with some clients is cut off from all others.
+    /// A group of servers and clients is cut off from all other machines.
     Split = "split" in Network {
         /// The servers that are cut off together.
         side: Vec<Whom>,
@@ -155,7 +157,8 @@ faults! {
         clients: Vec<u32>,
         ms: Ms,
     }
-    /// One server reaches all others, which form two halves that can't reach each other.
+    /// The servers split into two halves that can't reach each other, except for one server that
+    /// still reaches both halves.
     Bridge = "bridge" in Network {
         /// The server that reaches all others.
         middle: Whom,
@@ -179,9 +182,9 @@ faults! {
     }
     /// Servers are cut off one by one, and reconnected one by one in another order.
     Swizzle = "swizzle" in Network {
-        /// The order of the cuts.
+        /// The servers, in the order in which they are cut off.
         cut: Vec<u64>,
-        /// The order of the repairs.
+        /// The servers, in the order in which they are reconnected.
         mend: Vec<u64>,
         /// The time between two steps.
         step_ms: Ms,
@@ -194,7 +197,7 @@ faults! {
         ms: Ms,
     }
 
-    /// Some messages arrive late, and later ones may overtake them.
+    /// Some messages arrive late, and later messages may overtake them.
     Late = "late" in Messages {
         of: Of,
         /// The share of messages affected, in thousandths.
@@ -241,14 +244,14 @@ faults! {
         ms: Ms,
     }
 
-    /// Connections between a server and clients break between two messages.
+    /// Client connections to a server break at a boundary between messages.
     Broken = "broken" in Connections {
         whom: Whom,
         /// The share of messages affected, in thousandths.
         permille: u32,
         ms: Ms,
     }
-    /// Connections between a server and clients break in the middle of a message.
+    /// Client connections to a server break in the middle of a message.
     Torn = "torn" in Connections {
         whom: Whom,
         /// The share of messages affected, in thousandths.
@@ -265,7 +268,7 @@ faults! {
         ms: Ms,
     }
 
-    /// A server loses power, and with it some or all of its unsynced writes.
+    /// A server loses power, and may lose some or all of its unsynced writes.
     Kill = "kill" in Process {
         whom: Whom,
         /// The part of the unsynced writes that survives.
@@ -294,7 +297,7 @@ faults! {
         /// The time until the machine restarts.
         down_ms: Ms,
     }
-    /// A server that crashes again and again.
+    /// A server crashes again and again.
     Storm = "storm" in Process {
         whom: Whom,
         /// The number of crashes.
@@ -313,15 +316,15 @@ faults! {
         /// The time until the servers restart, one after the other.
         down_ms: Ms,
     }
-    /// Restarts the servers one by one, with a version that has a newer feature level.
+    /// The servers restart one by one, and are upgraded to a version with a newer feature level.
     Rolling = "rolling" in Process {
         /// The time for which each server is down.
         down_ms: Ms,
         /// The pause before the next server stops.
         gap_ms: Ms,
     }
-    /// A server and its disk are gone for good; another takes its place, with a new id and an empty
-    /// disk.
+    /// A server and its disk are lost permanently. A new server replaces it, with a new id and an
+    /// empty disk.
     LostDisk = "lost-disk" in Process {
         whom: Whom,
         /// The time until the server is replaced.
@@ -338,12 +341,11 @@ faults! {
     /// Syncs take longer.
     SlowSync = "slow-sync" in Disk {
         whom: Whom,
-        /// The longest time of a sync.
+        /// The longest time that a sync takes.
         by_ms: Ms,
         ms: Ms,
     }
-    /// A server applies committed entries late. A member that is behind answers from an older
-    /// state.
+    /// A server applies committed entries late. While it lags, it answers from an older state.
     SlowApply = "slow-apply" in Disk {
         whom: Whom,
         /// The added delay.
@@ -361,8 +363,8 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
-    /// A log record is corrupted while the server is down. The server is restarted, may refuse to
-    /// start, and is eventually replaced.
+    /// A log record is corrupted while the server is down. The server is then restarted, and may
+    /// refuse to start. Eventually a new server replaces it.
     Rot = "rot" in Disk {
         whom: Whom,
         /// The position of the corrupt record, counted back from the end of the log.
@@ -373,11 +375,12 @@ faults! {
         ms: Ms,
     }
 
-    /// A clock's rate changes, until another change.
+    /// A clock runs at a different rate, until another fault changes the rate again.
     Clock = "clock" in Clocks {
         /// The machine whose clock changes.
         node: Machine,
-        /// The drift from true time, in parts per million. Negative is slow.
+        /// The drift from true time, in parts per million. A negative value makes the clock run
+        /// slow.
         ppm: i64,
     }
 
@@ -409,8 +412,8 @@ faults! {
         whom: Whom,
         ms: Ms,
     }
-    /// All servers are cut off from each other. The leader's links return first, so that it usually
-    /// keeps its term.
+    /// All servers are cut off from each other. The leader's links are repaired first, so that it
+    /// usually stays leader in the same term.
     Leaderless = "leaderless" in Moments {
         ms: Ms,
     }
@@ -442,7 +445,8 @@ faults! {
         /// The time until the server restarts.
         down_ms: Ms,
     }
-    /// A second cluster of the same name takes a server's place, at its peer address.
+    /// A server is replaced by a second cluster that has the same name and listens on the server's
+    /// peer address.
     Twin = "twin" in Mishaps {
         whom: Whom,
         /// The time until the operator empties the server's disk, which ends the second cluster.
@@ -452,7 +456,7 @@ faults! {
     /// guarantees don't cover this.
     RolledBack = "rolled-back" in Mishaps {
         whom: Whom,
-        /// The age of the copy when it is put back.
+        /// The age of the copy when the server starts from it.
         back_ms: Ms,
     }
     /// A server applies one entry wrongly, by adding a key. The guarantees don't cover this.

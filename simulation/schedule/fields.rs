@@ -1,4 +1,4 @@
-//! The fields of faults. Each can be printed, parsed and reduced.
+//! The fields of faults. Each can be printed, parsed and reduced to a milder value for shrinking.
 
 use std::fmt::Write;
 
@@ -12,7 +12,7 @@ pub trait Field: Sized {
     /// Parses the output of [`Field::show`].
     ///
     /// # Errors
-    /// A description of the expected form.
+    /// If `word` is malformed. The message describes the expected form.
     fn read(word: &str) -> Result<Self, String>;
 
     /// Returns a milder value, if there is one.
@@ -32,15 +32,15 @@ pub enum Whom {
     Server(u64),
     /// The current leader.
     Leader,
-    /// The follower at this position in order of ids, from 1.
+    /// The `n`th follower, counting from 1, with the followers sorted by id.
     Follower(u8),
     /// The server on which the triggering event happened.
     There,
 }
 
 impl Whom {
-    /// Picks the server from `servers`, which must be in order of their ids. Returns `None` if none
-    /// fits.
+    /// Picks the server from `servers`, which must be in order of their ids. Returns `None` if no
+    /// server matches.
     #[must_use]
     pub fn among(self, servers: &[u64], leader: Option<u64>, there: Option<u64>) -> Option<u64> {
         match self {
@@ -59,12 +59,12 @@ impl Whom {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kept {
     Nothing,
-    /// This number of the oldest unsynced writes survives.
+    /// The oldest `n` unsynced writes survive.
     Writes(u32),
     All,
 }
 
-/// The messages that a fault affects: Raft's, clients' calls, or both.
+/// The messages that a fault affects: Raft messages, client calls, or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Of {
     Raft,
@@ -76,7 +76,7 @@ fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }
 
-/// Halves a number, down to 1.
+/// Halves a number. Returns `None` if the number is 1 or less.
 fn half(number: u64) -> Option<u64> {
     (number > 1).then_some(number / 2)
 }
@@ -204,7 +204,7 @@ impl Field for Of {
     }
 }
 
-/// A list is written with commas, and an empty one as `none`.
+/// A list is written with commas, and an empty list is written as `none`.
 impl<T: Field> Field for Vec<T> {
     fn show(&self) -> String {
         let mut words = String::new();

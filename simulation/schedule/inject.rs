@@ -17,11 +17,11 @@ use super::{
 };
 use crate::history::{Machine, Server};
 
-/// After the fault `leaderless`, the leader's links are repaired this much earlier than those
-/// between its followers.
+/// When the `leaderless` fault ends, the leader's links are repaired this much earlier than the
+/// links between followers.
 const LEADERS_HEAD_START: Ms = Ms(1000);
 
-/// Runs the faults of a schedule. Dropping it stops them.
+/// Runs the faults of a schedule. Dropping the injector stops the faults.
 pub struct Injector<T: Target> {
     injection: Injection<T>,
     seed: u64,
@@ -58,7 +58,7 @@ impl<T: Target> Injector<T> {
         self.injection.shared.over.stop();
     }
 
-    /// Waits for the faults that were running at the end.
+    /// Waits until the tasks of all faults that were still in progress have finished.
     pub async fn settle(&self) {
         loop {
             let Some(task) = self.injection.tasks().pop() else { return };
@@ -68,8 +68,8 @@ impl<T: Target> Injector<T> {
     }
 
     /// Repairs a majority of the voters and their links to clients. The other servers stay broken:
-    /// cut off, or without power. Returns the majority. Repairs everything if the current voters
-    /// are unknown.
+    /// cut off, or without power. Returns the repaired servers. Repairs everything if the current
+    /// voters are unknown.
     pub async fn mend_core(&self) -> BTreeSet<Server> {
         let (injection, target) = (&self.injection, self.target());
         let mut chance = Chance::new(self.seed, "core");
@@ -139,7 +139,7 @@ impl<T: Target> Injection<T> {
         whom.among(&self.target.servers(), self.target.leader(), there)
     }
 
-    /// Restarts a server after a fault, if that is allowed.
+    /// Restarts a server after a fault, if `may_boot` allows it.
     pub async fn boot(&self, server: Server) {
         self.target.boot(server, || self.shared.damages.may_boot(server, self.over())).await;
     }
@@ -199,7 +199,8 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Injects the faults of one server, and those specific to this target.
+    /// Injects a fault that affects a single server, or a fault that only this kind of target
+    /// supports.
     async fn on_server(&self, fault: &Fault, there: Option<Server>, record: Record) {
         let (Fault::Kill { whom, .. }
         | Fault::Stop { whom, .. }
@@ -281,8 +282,9 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Applies damage for the duration `ms`. Calls `set(true)` unless another fault has already
-    /// done this damage, and `set(false)` once no fault needs it any longer.
+    /// Keeps `damage` in place for the duration `ms`. Calls `set(true)` to cause the damage, unless
+    /// another fault has already caused it. Calls `set(false)` to repair the damage when the last
+    /// such fault ends.
     async fn apply_damage_for<F>(&self, damage: Damage, ms: Ms, record: Record, set: impl Fn(bool) -> F + Send + Sync)
     where
         F: Future<Output = bool> + Send,
@@ -384,8 +386,9 @@ impl<T: Target> Injection<T> {
         }
     }
 
-    /// Repairs everything that isn't permanently lost: links, messages, pauses, and the disks and
-    /// stopped processes of these servers. Other servers stay as they are.
+    /// Repairs all links, ends all message faults, and resumes paused machines. Also repairs the
+    /// disks of `servers`, and restarts any of them that are down but not permanently lost. The
+    /// disks and processes of other servers stay as they are.
     async fn mend_all(&self, servers: &[Server]) {
         self.shared.over.stop();
         let paused = self.shared.damages.mend(servers);
@@ -406,11 +409,11 @@ impl<T: Target> Injection<T> {
             self.target.fill_disk(*server, false).await;
             self.target.pause(Machine::Server(*server), false).await;
         }
-        // This is a second loop, because stopping a server takes time, and a fault that ends
-        // meanwhile may restart any server. All disks must be repaired by then.
+        // Restart the servers only after the loop above has repaired all disks. Stopping a server
+        // below takes time, and a fault that ends meanwhile may restart any server.
         for server in servers {
             // Finish an interrupted upgrade. Otherwise a server that isn't a member yet might be
-            // unable to join, because the others use features that its version lacks.
+            // unable to join, because the members use features that its version lacks.
             if let Some(version) = self.target.version_missed(*server) {
                 self.target.stop(*server).await;
                 self.target.upgrade(*server, version);
@@ -424,8 +427,9 @@ impl<T: Target> Injection<T> {
     }
 }
 
-/// Decides whether a link or message fault had an effect. It uses the number of affected messages
-/// or, if the target doesn't count them, whether the fault changed anything.
+/// Decides whether a link or message fault had an effect. If the target counts affected messages,
+/// the fault must have affected at least one. Otherwise it is enough that the fault changed
+/// something.
 struct Effect<'a> {
     record: Option<Record>,
     links: Option<&'a [Link]>,

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use super::*;
 use crate::history::{ClientId, Recorder, Time};
 
-/// A fake target with three servers and a client, which tracks its damage.
+/// A fake target with three servers and a client. It tracks the damage that faults have done.
 #[derive(Default)]
 struct FakeTarget {
     recorder: Option<Recorder>,
@@ -119,7 +119,7 @@ fn schedule(faults: &[&str]) -> Schedule {
     schedule
 }
 
-/// Waits until the condition holds. The test hangs if it never does.
+/// Waits until the condition holds. The test hangs if the condition never becomes true.
 async fn until(condition: impl Fn() -> bool) {
     while !condition() {
         tokio::task::yield_now().await;
@@ -168,6 +168,7 @@ async fn effects_are_recorded_once() {
         .recorder()
         .read(|history| history.faults.iter().map(|fault| (fault.kind, fault.effective)).collect::<Vec<_>>());
     effects.sort_unstable();
-    // The fault `lost` affected no message. That is known, and recorded, only when it ends.
+    // The `lost` fault affected no message. The injector knows and records that only when the fault
+    // ends.
     assert_eq!(effects, [("alone", false), ("alone", true), ("lost", false)]);
 }

@@ -1,4 +1,4 @@
-//! The context that running faults share. `inject.rs` adds the methods that inject them.
+//! The context that running faults share. `inject.rs` adds the methods that inject the faults.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -36,13 +36,13 @@ impl<T> Injection<T> {
         self.tasks().push(task);
     }
 
-    /// Sleeps, at most until the faults are over.
+    /// Sleeps for `ms`, but wakes early if the fault phase ends.
     pub async fn sleep(&self, ms: Ms) {
         self.shared.over.sleep(Duration::from_millis(ms.0)).await;
     }
 
-    /// Returns true once the period of faults is over. From then on, no fault may strike, or repair
-    /// its own damage.
+    /// Returns true once the fault phase is over. From then on, no new fault may begin, and active
+    /// faults must leave their damage in place.
     #[must_use]
     pub fn over(&self) -> bool {
         self.shared.over.stopped()

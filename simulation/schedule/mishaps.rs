@@ -2,7 +2,7 @@
 
 use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, draw::Chance};
 
-/// No mishap strikes before this time, by which a new cluster has its instance id.
+/// No mishap happens before this time, so that a new cluster has time to get its instance id.
 const FIRST_MS: u64 = 3_000;
 
 fn loses_disk(fault: &Fault) -> bool {
@@ -19,8 +19,8 @@ impl Schedule {
             return;
         }
         if is_stressed {
-            // Remove the other faults that lose a disk, since three servers tolerate only one lost
-            // disk at a time.
+            // Remove the other faults that destroy a disk, since three servers tolerate only one
+            // lost disk at a time.
             faults.retain(|(_, fault)| !loses_disk(fault));
         }
         let gap_ms = if is_stressed { 3_000 } else { chance.log_uniform(4_000, 40_000) };
@@ -40,7 +40,7 @@ impl Schedule {
         }
     }
 
-    /// In the profile `lies`, adds one fault that the guarantees don't cover. Removes the faults
+    /// In the `lies` profile, adds one fault that the guarantees don't cover. Removes the faults
     /// that take a disk or a voter away, so that a majority with the correct state remains.
     pub(super) fn lie(&self, faults: &mut Vec<(When, Fault)>) {
         if self.profile != Profile::Lies {
@@ -59,9 +59,9 @@ impl Schedule {
         if chance.percent(25) {
             return;
         }
-        // Fork the history. Some followers are down and miss the writes. They are then cut off from
-        // the leader together with the rolled-back server, and form a majority that lacks those
-        // writes.
+        // Fork the history. Kill some followers, so that they miss the writes that the rollback
+        // will erase. Then cut those followers and the rolled-back server off from the leader.
+        // Together they form a majority that lacks those writes.
         for place in 2..=self.servers / 2 + 1 {
             faults.push((
                 When::At(at),

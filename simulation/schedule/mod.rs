@@ -1,19 +1,22 @@
-//! A run's faults, as an explicit list that is drawn from the seed in advance. It can be printed,
-//! parsed, replayed and shrunk.
+//! The schedule: an explicit list of a run's faults, generated from the seed before the run starts.
+//! A schedule can be printed, parsed, replayed and shrunk.
 //!
 //! - [`faults`]: the kinds of faults.
-//! - [`draw`]: draws a list from a seed.
-//! - `moments`: faults for rare moments, which special workers bring about.
+//! - [`draw`]: generates a schedule from a seed.
+//! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
-//! - [`profiles`]: the focus of a set of seeds.
-//! - [`text`]: the list's file format.
-//! - [`shrink`]: finds the smallest list that still fails.
-//! - [`inject`]: injects the faults at their times into any [`target`]. [`damage`] tracks
-//!   overlapping faults, and [`links`] computes the links to cut.
+//! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
+//! - [`text`]: the file format of a schedule.
+//! - [`shrink`]: finds the smallest schedule that still fails.
+//! - [`inject`]: injects each fault into a [`target`] at the scheduled time.
+//! - [`damage`]: tracks overlapping faults.
+//! - [`links`]: computes which links a fault cuts.
 //! - `injection`: the context that running faults share.
-//! - `simulated`: the target in the simulated world, with an `operator` that changes members.
+//! - `simulated`: the target for a simulated world.
+//! - `operator`: makes membership changes in a simulated world.
 //!
-//! Each fault includes its duration and ends by itself, so removing any line leaves a valid list.
+//! Each fault includes its duration and ends by itself, so a schedule stays valid if any fault is
+//! removed.
 
 pub mod damage;
 pub mod draw;
@@ -54,7 +57,8 @@ pub enum When {
     On {
         /// The triggering event.
         happening: Happening,
-        /// The number of the event's occurrence in the whole world, from 1.
+        /// Which occurrence of the event triggers the fault, counting from 1 across the whole
+        /// world.
         nth: u64,
         /// The delay after the event.
         delay_ms: u64,
@@ -64,35 +68,36 @@ pub enum When {
 /// A fault and its trigger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Timed {
-    /// The fault's number in the schedule as drawn. Removing other faults doesn't change the
+    /// The fault's number in the original schedule. Removing other faults doesn't change the
     /// number, so the fault behaves the same.
     pub id: u32,
     pub when: When,
     pub fault: Fault,
 }
 
-/// The world's configuration and its faults. A run depends only on this and the source code.
+/// The world's configuration and its faults. A run depends only on its schedule and the source
+/// code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Schedule {
     /// The seed of all random choices during the run.
     pub seed: u64,
     /// The profile for which the list was drawn.
     pub profile: Profile,
-    /// The number of founders.
+    /// The number of servers with which the cluster starts.
     pub servers: u8,
-    /// The feature level that the founders support at first.
+    /// The feature level that the initial servers support before any upgrade.
     pub level: u32,
     /// The number of client machines, from 2 to 16.
     pub clients: u8,
-    /// Simulated seconds until no more faults begin, and everything is repaired.
+    /// For how many simulated seconds faults are injected. After that, everything is repaired.
     pub seconds: u32,
     /// The interval of a leader's heartbeats.
     pub heartbeat_ms: u64,
-    /// The shortest election timeout. The longest is twice that.
+    /// The shortest election timeout. The longest timeout is twice as long.
     pub election_ms: u64,
     /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
-    /// The number of entries before a snapshot that stay in the log.
+    /// How many entries stay in the log although a snapshot covers them.
     pub keep_entries: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_us: u64,

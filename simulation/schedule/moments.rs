@@ -1,4 +1,5 @@
-//! Draws faults that strike at rare moments, which faults at random times would almost always miss.
+//! Draws faults that are timed to hit rare situations, called *moments*. Randomly timed faults
+//! would almost always miss these situations.
 
 use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, draw::Chance};
 
@@ -9,13 +10,13 @@ struct Moment {
     happening: Happening,
     /// The approximate number of times that the moment occurs in a run.
     occurrences: u64,
-    /// Maximum number of times that the faults strike in a run. It is low for faults that last
-    /// long.
+    /// Maximum number of times that these faults are injected in one run. The limit is low for
+    /// faults that last long.
     strikes_max: u64,
     faults: Draw<Vec<Fault>>,
     /// Draws the delay between the event and its faults.
     delay_ms: fn(&mut Chance) -> u64,
-    /// Draws a fault that causes the moment, if no worker can cause it.
+    /// Draws a fault that provokes the moment. Set only if no worker can provoke the moment.
     cause: Option<Draw<(When, Fault)>>,
 }
 
@@ -42,7 +43,7 @@ pub(super) fn happenings() -> impl Iterator<Item = Happening> {
 }
 
 impl Schedule {
-    /// Returns true if this world has the workers that cause rare moments. The answer doesn't
+    /// Returns true if this world has the workers that provoke rare situations. The result doesn't
     /// depend on the faults, so a shrunk schedule has the same workers.
     #[must_use]
     pub fn has_moments(&self) -> bool {
@@ -55,15 +56,15 @@ impl Schedule {
         }
     }
 
-    /// Draws some of the moments, and their faults.
+    /// Picks some of the moments, and draws faults for them.
     pub(super) fn moments(&mut self, faults: &mut Vec<(When, Fault)>) {
         if !self.has_moments() {
             return;
         }
         let mut chance = Chance::new(self.seed, "moments");
         if self.profile == Profile::Moments {
-            // Snapshot and purge often, so that a member that is away for a second or two needs a
-            // snapshot.
+            // Take snapshots and purge the log often, so that a member that is disconnected for a
+            // second or two needs a snapshot to catch up.
             (self.snapshot_entries, self.keep_entries) = (chance.log_uniform(20, 80), chance.log_uniform(1, 4) - 1);
         }
         for moment in MOMENTS {
@@ -96,7 +97,7 @@ fn stream_breaks(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     }]
 }
 
-/// Leaves the cluster without a leader for longer than a member waits for one.
+/// Leaves the cluster without a leader for longer than a member waits for a leader.
 fn no_leader_for_long(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Leaderless { ms: Ms(chance.between(5500, 7000)) }]
 }
@@ -117,8 +118,8 @@ fn leader_returns(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Leaderless { ms: Ms(chance.between(1000, 4000)) }]
 }
 
-/// Delays the member's read confirmations, and its applies too. Otherwise the member would have
-/// applied the write by the time that it answers, which would hide a stale read.
+/// Delays the member's read confirmations, and also delays its applies. Without the second delay,
+/// the member would apply the write before it answers the read, which would hide a stale read.
 fn slow_reads(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     let (whom, by_ms, ms) = (Whom::There, chance.between(100, 300), Ms(1500));
     vec![Fault::SlowConfirm { whom, by_ms: Ms(by_ms), ms }, Fault::SlowApply { whom, by_ms: Ms(by_ms * 2), ms }]
@@ -130,8 +131,8 @@ fn request_is_late(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     vec![Fault::Stalled { whom: Whom::There, permille: 1000, by_ms: Ms(chance.between(2000, 6000)), ms: Ms(1100) }]
 }
 
-/// Fills the state, and lets some calls hang. Clients then retry writes, and the full state may
-/// refuse the retries.
+/// Fills the state to its memory limit, and makes some calls hang. Clients then retry their writes,
+/// and the retries may be refused for lack of space.
 fn state_is_full(chance: &mut Chance, _: &Schedule) -> Vec<Fault> {
     let (room, ms) = (chance.log_uniform(200, 4000) as u32, Ms(chance.between(1000, 8000)));
     vec![Fault::FullState { room, ms }, Fault::Hanging { of: Of::Calls, permille: 30, ms }]

@@ -1,5 +1,6 @@
-//! Changes the members as an operator would. It works from a machine that is never cut off, makes
-//! one change at a time, and retries until it knows the outcome.
+//! Changes the cluster's membership as a human operator would. The simulated operator works from a
+//! machine that is never cut off, makes one change at a time, and retries until it knows the
+//! outcome.
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +25,8 @@ const DEADLINE: Duration = Duration::from_secs(8);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The time after which the operator gives up an optional change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(40);
-/// The time for a removed server to learn of its removal, before it is switched off.
+/// How long a removed server keeps running before it is switched off, so that it can learn of its
+/// removal.
 const SHUTDOWN_DELAY: Duration = Duration::from_secs(2);
 /// The interval at which the operator reads the servers' alarms.
 const ALARM_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,14 +35,14 @@ const MEMBERS_MAX: usize = 7;
 /// Minimum number of voters.
 const VOTERS_MIN: usize = 3;
 
-/// A handle to the operator. Clones share it.
+/// A handle to the operator. All clones refer to the same operator.
 #[derive(Clone)]
 pub struct Operator {
     world: World,
     machine: NodeId,
     /// The client id under which the operator's calls are recorded.
     number: ClientId,
-    /// Held during a change of members, so that only one runs at a time.
+    /// Held during a change of members, so that only one change runs at a time.
     turn: Arc<tokio::sync::Mutex<()>>,
     view: Arc<Mutex<MembershipView>>,
 }
@@ -50,7 +52,7 @@ struct MembershipView {
     lost: BTreeSet<u64>,
     /// True while a change has an unknown outcome.
     unsure: bool,
-    /// The number of servers without disks that haven't returned or been replaced.
+    /// The number of servers that have lost their disks, and haven't yet returned or been replaced.
     replacing: usize,
 }
 
@@ -78,8 +80,8 @@ impl Operator {
         self.view.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the voters with intact disks and the number of all voters, unless a change has an
-    /// unknown outcome.
+    /// Returns the voters whose disks are intact, and the total number of voters. Returns `None`
+    /// while the outcome of a membership change is unknown.
     #[must_use]
     pub fn settled(&self) -> Option<(BTreeSet<u64>, usize)> {
         let half_done = |history: &History| {
@@ -97,8 +99,8 @@ impl Operator {
         self.view().replacing == 0
     }
 
-    /// Marks a disk as lost, if the cluster can tolerate that. Refuses during a change, since the
-    /// voters are then unknown.
+    /// Marks a disk as lost, if the cluster can tolerate that. Returns false during a membership
+    /// change, since the voters are then unknown.
     #[must_use]
     pub fn may_lose(&self, id: u64) -> bool {
         let Ok(_turn) = self.turn.try_lock() else { return false };
@@ -112,9 +114,9 @@ impl Operator {
         may
     }
 
-    /// Like [`Operator::may_lose`], but for a server that never returns. It also refuses before the
-    /// first election, because founders wait for each other, and this operator doesn't use
-    /// `--found-without`.
+    /// Like [`Operator::may_lose`], but for a server that never returns. Also returns false before
+    /// the first election: the founding members would wait forever for the missing server, since
+    /// this operator doesn't use `--found-without`.
     #[must_use]
     pub fn may_retire(&self, id: u64) -> bool {
         self.world.recorder().read(|history| !history.leaders.is_empty()) && self.may_lose(id)
@@ -145,7 +147,7 @@ impl Operator {
         Some(members)
     }
 
-    /// Makes a change, and records it as a call. Returns true if it succeeded.
+    /// Makes a membership change, and records it as a call. Returns true if it succeeded.
     async fn change<F>(&self, what: String, work: impl FnOnce(Client) -> F + Send + 'static) -> bool
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,
@@ -175,8 +177,8 @@ impl Operator {
         self.change(format!("promote {id}"), promote).await
     }
 
-    /// Removes a server. With `force`, it is removed even if other servers are down, and the
-    /// cluster may stall until they return.
+    /// Removes a server. With `force`, the removal goes ahead even if other servers are down. The
+    /// cluster may then stall until those servers return.
     async fn remove_this(&self, id: u64, force: bool) -> bool {
         let remove = move |client: Client| async move { client.cluster().remove(id, force).await.map(drop) };
         let what = if force { format!("remove {id} by force") } else { format!("remove {id}") };
@@ -184,7 +186,7 @@ impl Operator {
     }
 
     /// Adds `newcomer` as a voter or learner and removes `leaver`, step by step. Returns false if
-    /// the operator gave up. With `insist`, it never gives up.
+    /// the operator gave up. If `insist` is true, the operator never gives up.
     async fn bring(&self, newcomer: Option<(u64, bool)>, leaver: Option<u64>, insist: bool) -> bool {
         let until = self.world.recorder().now() + u64::try_from(CHANGE_TIMEOUT.as_nanos()).unwrap_or(u64::MAX);
         let mut removals = 0;
@@ -196,8 +198,9 @@ impl Operator {
                     (Some((id, true, Some(false))), _) => drop(self.promote_this(id).await),
                     (_, Some(id)) => {
                         removals += 1;
-                        // Force the removal from the second attempt on. That is safe, since servers
-                        // that are down come back, and `may_lose` limits those that don't.
+                        // Force the removal if the first attempt failed. That is safe: most servers
+                        // that are down come back, and `may_lose` limits how many are lost for
+                        // good.
                         self.remove_this(id, removals > 1).await;
                     }
                     (_, None) => return true,
@@ -214,8 +217,8 @@ impl Operator {
         }
     }
 
-    /// Adds a learner, and promotes it after `learns` unless that is `None`. Returns true on
-    /// success.
+    /// Adds a learner, and promotes it after the time `learns`. If `learns` is `None`, the server
+    /// stays a learner. Returns true on success.
     pub async fn grow(&self, learns: Option<Duration>) -> bool {
         let _turn = self.turn.lock().await;
         let Some(members) = self.members().await else { return false };
@@ -244,7 +247,7 @@ impl Operator {
         }
     }
 
-    /// Removes a server, if the others can tolerate that. Returns true on success.
+    /// Removes a server, if the cluster can work without it. Returns true on success.
     pub async fn remove(&self, id: u64) -> bool {
         let _turn = self.turn.lock().await;
         if self.members().await.is_none() {
@@ -293,13 +296,14 @@ impl Operator {
         self.view().replacing -= 1;
     }
 
-    /// Notes that a server is about to lose data (see [`Operator::may_lose`]), and will return.
-    /// [`Operator::await_return`] must follow.
+    /// Notes that a server is about to lose data (see [`Operator::may_lose`]), and will then
+    /// rejoin. The caller must call [`Operator::await_return`] afterwards.
     pub fn expect_return(&self) {
         self.view().replacing += 1;
     }
 
-    /// Empties the disk of each server that reports a quarantine, for as long as the world lasts.
+    /// Runs until the world ends, and empties the disk of each server that reports being
+    /// quarantined.
     pub async fn end_quarantines(&self) {
         loop {
             tokio::time::sleep(ALARM_POLL_INTERVAL).await;
@@ -311,8 +315,8 @@ impl Operator {
         }
     }
 
-    /// Waits until a server that lost data takes part again, or has left the cluster. Empties its
-    /// disk if it refuses to start.
+    /// Waits until a server that lost data participates in Raft again, or has left the cluster. If
+    /// the server refuses to start, empties its disk.
     pub async fn await_return(&self, id: u64) {
         while !self.world.takes_part(id) && !self.world.is_retired(id) {
             if self.world.refuses_disk(id) {
@@ -329,7 +333,7 @@ impl Operator {
         view.replacing -= 1;
     }
 
-    /// Switches off a server that has left.
+    /// Switches off a server that has left the cluster.
     async fn shut_down(&self, id: u64) -> bool {
         tokio::time::sleep(SHUTDOWN_DELAY).await;
         self.view().lost.insert(id);

@@ -1,46 +1,48 @@
-//! Profiles, which set the focus of a set of seeds.
+//! Profiles: presets that choose which faults and workloads a seed emphasizes.
 
 use std::str::FromStr;
 
 use super::Family;
 
-/// The focus of a set of seeds.
+/// A preset that chooses which faults and workloads a seed emphasizes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Profile {
-    /// All faults, with clocks within the allowance. Each seed draws its families and intensities.
+    /// Any fault can occur, and clock drift stays within the allowed maximum. The seed determines
+    /// which families of faults are enabled, and how intense they are.
     #[default]
     Default,
     Calm,
     Three,
     Five,
-    /// Clocks drift by more than the allowance. Only the guarantees that need no clocks, such as
-    /// fencing, must hold.
+    /// Clocks drift by more than the allowed maximum. Only the guarantees that don't depend on
+    /// clocks, such as fencing, must hold.
     Drift,
     /// Servers that crash all the time.
     Storm,
-    /// The most intense faults of links and messages.
+    /// Link and message faults at their highest intensity.
     Network,
-    /// The most intense faults of disks.
+    /// Disk faults at their highest intensity.
     Disk,
-    /// Servers that lose their disks and come back empty, at the worst moments.
+    /// Servers lose their disks at the worst possible times, and come back with empty disks.
     LostDisk,
     /// Disks that lose their log or their snapshots, and second clusters of the same name.
     Mishaps,
-    /// One rolled-back disk or misapplied entry. Writes may be lost, but the members must reach the
-    /// same state again.
+    /// One disk is rolled back, or one entry is applied wrongly. Writes may be lost, but the
+    /// members must reach the same state again.
     Lies,
     /// Members that come and go all the time.
     Members,
-    /// Real sled in real directories. Processes are killed; disks have no faults.
+    /// The servers store their logs with the real sled engine, in real directories. Processes are
+    /// killed, but disks have no faults.
     Sled,
-    /// Every kind of work, and faults that strike at rare moments.
+    /// All kinds of workers run, and faults are timed to hit rare situations.
     Moments,
-    /// ZooKeeper clients and keys that expire, beside the other work.
+    /// ZooKeeper clients and expiring keys, in addition to the usual workload.
     ZooKeeper,
-    /// Redis clients, alone or beside the other work.
+    /// Redis clients, either alone or in addition to the usual workload.
     Redis,
-    /// Sets of locks, priorities and `max_hold`, competing with single locks and etcd's clients for
-    /// the same names.
+    /// Clients use sets of locks, priorities and `max_hold`. They compete for the same lock names
+    /// with clients that take single locks, and with etcd clients.
     Sets,
     /// A fleet of processes uses this pattern instead of the usual workload. The processes fail
     /// often.
@@ -52,17 +54,17 @@ pub enum Profile {
 pub enum Pattern {
     /// Processes that divide work into shares.
     Shards,
-    /// Workers of a saga, whose calls to services arrive late.
+    /// Workers that run a saga. Their calls to services arrive late.
     Sagas,
     /// Writers and consumers of streams, with retention.
     Streams,
-    /// Views of a prefix whose history is compacted.
+    /// Views that mirror a key prefix while its history is being compacted.
     Views,
     /// Registered instances, called through a circuit breaker.
     Breaker,
     /// Callers that share a rate limit.
     Rate,
-    /// Callers of runs that must succeed once.
+    /// Callers that use the `once` pattern, in which each run must succeed only once.
     Once,
 }
 
@@ -100,12 +102,13 @@ impl Profile {
         TABLE.iter().map(|(profile, ..)| *profile)
     }
 
-    /// Returns a seed's profile for a run without `--profile`. Of any forty consecutive seeds, each
-    /// special profile gets one, and the default profile gets the rest.
+    /// Returns a seed's profile for a run without `--profile`. Of any forty consecutive seeds, one
+    /// seed goes to each special profile, and the remaining seeds use the default profile.
     #[must_use]
     pub fn of_seed(seed: u64) -> Profile {
-        // Even seeds walk the table from the front, and odd ones from beyond its end. So even a few
-        // consecutive seeds get both the default profile and others.
+        // Even seeds count up from the front of the table. Odd seeds count down from 40, and any
+        // position past the table's end means the default profile. So even a few consecutive seeds
+        // get a mix of default and special profiles.
         let (turn, is_even) = ((seed % 40 / 2) as usize, seed.is_multiple_of(2));
         let place = if is_even { turn + 1 } else { 40 - turn };
         TABLE.get(place).map_or(Profile::Default, |(profile, ..)| *profile)
@@ -143,7 +146,7 @@ impl Profile {
     }
 
     /// Returns the kinds of faults in this family that the profile draws more often than the
-    /// others.
+    /// family's other kinds.
     pub(super) fn favours(self, family: Family) -> &'static [&'static str] {
         match (self, family) {
             (Profile::LostDisk, Family::Process) => &["empty-disk", "empty-disk", "kill"],

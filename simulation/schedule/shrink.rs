@@ -1,13 +1,14 @@
 //! Finds the smallest schedule that still fails.
 //!
-//! Each round reduces the seconds, the number of faults, each fault's strength, and the numbers of
-//! clients and servers. Faults are removed by delta debugging: halves first, then quarters, down to
-//! single ones. Rounds repeat until none helps. Every candidate is run, so the result is known to
-//! fail.
+//! Each round tries to reduce the run's duration, the number of faults, each fault's strength, and
+//! the numbers of clients and servers. Faults are removed by delta debugging, in chunks that start
+//! at half of the list and shrink to single faults. The search ends when a round brings no
+//! improvement. Every candidate is run, so the result is known to fail.
 
 use super::{Schedule, Timed};
 
-/// The state of a search. `fails` runs a candidate, and returns true if it fails in the same way.
+/// The state of a search. `fails` runs a candidate schedule, and returns true if the candidate
+/// fails in the same way as the original.
 pub struct Shrink<'a> {
     /// The smallest failing schedule so far.
     best: Schedule,

@@ -1,4 +1,4 @@
-//! The target for faults in the simulated world.
+//! The `Target` implementation that injects faults into a simulated world.
 
 use std::{collections::BTreeSet, future::Future, time::Duration};
 
@@ -36,7 +36,7 @@ impl SimulatedTarget {
         &self.operator
     }
 
-    /// Disturbs the connections of a server's clients for a while.
+    /// Disturbs the connections between a server and its clients for a while.
     async fn disturb(
         injection: &Injection<Self>,
         id: Server,
@@ -50,8 +50,8 @@ impl SimulatedTarget {
         record.affected(world.calm(&disturbance));
     }
 
-    /// Corrupts a record of a server's log while the server is down. The server is then started,
-    /// may refuse, and is eventually replaced.
+    /// Corrupts a record of a server's log while the server is down. The server is then restarted,
+    /// and may refuse to start. Eventually a new server replaces it.
     async fn rot(injection: &Injection<Self>, id: Server, back: u64, (down, wait): (Ms, Ms), record: Record) {
         let Self { world, operator } = &*injection.target;
         if !world.is_up(id) || !operator.may_retire(id) {
@@ -71,7 +71,7 @@ impl SimulatedTarget {
         operator.replace_lost(id).await;
     }
 
-    /// Injects a fault of the family [`Family::Mishaps`], and has the operator repair its damage.
+    /// Injects a fault of the family [`Family::Mishaps`]. The operator then repairs the damage.
     async fn mishap(injection: &Injection<Self>, fault: Fault, id: Server, record: Record) {
         let Self { world, operator } = &*injection.target;
         match fault {
@@ -329,8 +329,8 @@ impl Target for SimulatedTarget {
     }
 }
 
-/// Returns the kind of messages that a fault affects, and the probabilities of delay, duplication
-/// and loss that it adds.
+/// Returns the kind of messages that a fault affects, and the probabilities with which the fault
+/// delays, duplicates or drops a message.
 fn odds(fault: &Fault) -> Option<(Of, Odds)> {
     let share = |permille: u32| f64::from(permille.min(1000)) / 1000.0;
     let late = |by: Ms| Duration::from_millis(by.0);
@@ -348,7 +348,7 @@ fn odds(fault: &Fault) -> Option<(Of, Odds)> {
     })
 }
 
-/// Adds the probabilities of an independent fault.
+/// Adds to `sum` the probabilities of another, independent fault.
 fn add(sum: &mut Odds, odds: &Odds) {
     for (sum, odds) in [
         (&mut sum.delay, odds.delay),

@@ -7,8 +7,9 @@ use tokio::sync::mpsc;
 use super::{Fault, Happening, Kept, Timed, injection::Injection, links::Link};
 use crate::history::{ClientId, Machine, Recorder, Server, Time};
 
-/// A cluster with its clients, and the ways to break it. Most methods both do and repair one kind
-/// of damage, depending on an argument. The injector never repeats damage that is already in place.
+/// A cluster with its clients, and the ways to break it. Most methods handle one kind of damage,
+/// and an argument says whether to cause the damage or repair it. The injector never repeats damage
+/// that is already in place.
 pub trait Target: Send + Sync + Sized + 'static {
     fn recorder(&self) -> &Recorder;
     /// All servers, up or down, in order.
@@ -21,9 +22,10 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn is_up(&self, server: Server) -> bool;
     /// Subscribes to the servers' events, each with its time and server.
     fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)>;
-    /// Returns the voters with intact disks and the number of all voters, if that is known now.
+    /// Returns the voters whose disks are intact, and the total number of voters. Returns `None` if
+    /// the voters are currently unknown.
     fn whole_voters(&self) -> Option<(BTreeSet<Server>, usize)>;
-    /// Reports that a fault begins.
+    /// Notifies the target that a fault begins.
     fn begins(&self, _fault: &Timed, _there: Option<Server>) {}
 
     /// Returns true if this target can cut links.
@@ -33,8 +35,9 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn set_links(&self, links: &[Link], whole: bool) -> impl Future<Output = bool> + Send;
     /// Replaces the current message faults.
     fn set_messages(&self, faults: &[Fault]) -> impl Future<Output = ()> + Send;
-    /// Counts the messages affected so far: by cuts of `links`, or by message faults if `links` is
-    /// `None`. Returns `None` if the target doesn't count messages.
+    /// Returns how many messages have been affected so far. If `links` is given, counts the
+    /// messages that were dropped because those links were cut. Otherwise counts the messages hit
+    /// by message faults. Returns `None` if the target doesn't count messages.
     fn affected(&self, links: Option<&[Link]>) -> impl Future<Output = Option<u64>> + Send;
     /// Delays a server's messages. `None` ends the delay.
     fn slow_sends(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
@@ -45,7 +48,7 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn kill(&self, server: Server, kept: Kept) -> impl Future<Output = bool> + Send;
     /// Kills all servers at once. Returns true if any was running.
     fn kill_all(&self, kept: Kept) -> impl Future<Output = bool> + Send;
-    /// Stops a server gracefully, and waits for that. Returns true if it was running.
+    /// Stops a server gracefully, and waits until it has exited. Returns true if it was running.
     fn stop(&self, server: Server) -> impl Future<Output = bool> + Send;
     /// Starts a server that is down, if `may` returns true.
     fn boot(&self, server: Server, may: impl FnOnce() -> bool + Send) -> impl Future<Output = ()> + Send;
@@ -53,17 +56,18 @@ pub trait Target: Send + Sync + Sized + 'static {
     fn next_version(&self) -> u32 {
         0
     }
-    /// Returns the version that a server lacks because an upgrade was interrupted.
+    /// If an interrupted upgrade skipped this server, returns the version that the server should
+    /// have received.
     fn version_missed(&self, _server: Server) -> Option<u32> {
         None
     }
-    /// Sets the version of a server's next start.
+    /// Sets the version that a server will run after its next start.
     fn upgrade(&self, _server: Server, _version: u32) {}
     /// Pauses or resumes a machine. Returns true if that changed anything.
     fn pause(&self, machine: Machine, paused: bool) -> impl Future<Output = bool> + Send;
 
-    /// Sets the duration of syncs, or restores it with `None`. Like the other disk faults, returns
-    /// true if the server is running.
+    /// Sets how long a server's syncs take. `None` restores the normal duration. Returns true if
+    /// the server is running, as all methods for disk faults do.
     fn slow_syncs(&self, server: Server, by: Option<Duration>) -> impl Future<Output = bool> + Send;
     /// Delays the application of committed entries. `None` ends the delay.
     fn slow_applies(&self, _server: Server, _by: Option<Duration>) -> impl Future<Output = bool> + Send {
@@ -76,12 +80,13 @@ pub trait Target: Send + Sync + Sized + 'static {
     }
     /// Makes a server's syncs fail, or work again.
     fn fail_syncs(&self, server: Server, fail: bool) -> impl Future<Output = bool> + Send;
-    /// Fills a server's disk, or frees it.
+    /// Fills a server's disk, or frees space on it again.
     fn fill_disk(&self, server: Server, full: bool) -> impl Future<Output = bool> + Send;
 
     /// Transfers leadership. Returns true on success.
     fn transfer(&self, to: Server) -> impl Future<Output = bool> + Send;
-    /// Injects a fault that only this target supports, into this server if the fault names one.
+    /// Injects a fault that only this kind of target supports. If the fault names a server, the
+    /// caller passes that server's id.
     fn special(
         injection: &Injection<Self>,
         fault: &Fault,
@@ -104,7 +109,7 @@ impl Record {
         self.recorder.fault(self.kind, self.what, effective);
     }
 
-    /// Records that the fault is over, and affected this many messages.
+    /// Records that the fault is over, and how many messages it affected.
     pub(super) fn affected(self, messages: u64) {
         let what = format!("{} ({messages} messages affected)", self.what);
         self.recorder.fault(self.kind, what, messages > 0);

@@ -108,7 +108,7 @@ fn comments_and_empty_lines_are_skipped() {
     assert_eq!((schedule.seed, schedule.faults.len()), (7, 1));
 }
 
-/// Shrinks a schedule, with the predicate `fails` standing in for a run of a world.
+/// Shrinks a schedule. Calls the predicate `fails` instead of running a world.
 fn shrunk(schedule: Schedule, mut fails: impl FnMut(&Schedule) -> bool) -> (Schedule, u32) {
     assert!(fails(&schedule), "it must fail to begin with");
     Shrink::run(schedule, 10_000, &mut fails, &mut |_, _| {})

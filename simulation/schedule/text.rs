@@ -1,4 +1,4 @@
-//! A schedule as a file: a setting or a fault a line, `#` before remarks.
+//! The file format of a schedule. Each line has one setting or one fault, and `#` starts a comment.
 //!
 //! ```text
 //! seed 7
@@ -13,7 +13,8 @@ use ringfence_probes::hooks::Happening;
 
 use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts};
 
-/// Returns all events that can trigger a fault: the general ones, and the rare moments.
+/// Returns all events that can trigger a fault: the common events, and the events that signal rare
+/// situations.
 pub fn happenings() -> impl Iterator<Item = Happening> {
     HAPPENINGS.iter().copied().chain(super::moments::happenings())
 }

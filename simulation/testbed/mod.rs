@@ -1,5 +1,5 @@
 //! The workload's environment: the simulated world, or real processes. This module has the few
-//! things that differ between them.
+//! things that differ between the two environments.
 
 #[cfg(not(madsim))]
 mod real;

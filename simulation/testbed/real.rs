@@ -1,4 +1,4 @@
-//! The testbed of real processes, which can be observed only from outside.
+//! The testbed for real processes. The workload can observe them only from outside.
 
 use std::{fmt, future::Future, sync::Arc, time::Duration};
 
@@ -22,16 +22,16 @@ pub trait Processes: Send + Sync {
     fn is_up(&self, server: Server) -> bool;
     /// The last known leader.
     fn leader(&self) -> Option<Server>;
-    /// Returns the runtime of a client's machine, if that exists.
+    /// Returns the runtime of a client's machine, or `None` if there is no such machine.
     fn machine(&self, client: ClientId) -> Option<Handle>;
     /// Subscribes to the servers' observed events, each with its time and server.
     fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)>;
-    /// Returns the newest revision that the watch which reconstructs the log has received. Only
-    /// revisions up to it may be compacted.
+    /// A watch on all keys reconstructs the log. Returns the newest revision that this watch has
+    /// received. Later revisions must not be compacted yet.
     fn told_up_to(&self) -> u64;
 }
 
-/// The workload's handle to the processes. Clones share it.
+/// The workload's handle to the processes. All clones refer to the same processes.
 #[derive(Clone)]
 pub struct Testbed {
     processes: Arc<dyn Processes>,
@@ -91,7 +91,8 @@ impl Testbed {
         self.processes.on_happening()
     }
 
-    /// Creates a client that knows these servers. Create and use it only on a client's machine.
+    /// Creates a client that knows these servers. Create and use the client only in a task that
+    /// runs on a client machine.
     ///
     /// # Errors
     /// The client can't be built.
@@ -117,7 +118,7 @@ impl Testbed {
     /// Runs `work` on a client's machine, and waits for it.
     ///
     /// # Errors
-    /// The work failed or panicked.
+    /// If `work` failed or panicked.
     pub async fn on_client<F, T>(&self, machine: ClientId, work: F) -> Result<T, String>
     where
         F: Future<Output = Result<T, String>> + Send + 'static,
@@ -132,17 +133,17 @@ pub(crate) fn abandon(_: &Session) -> bool {
     false
 }
 
-/// Returns the newest revision up to `revision` that may be compacted. The watch that reconstructs
-/// the log must have received it first.
+/// Returns the newest revision that may be compacted, but no more than `revision`. A revision may
+/// be compacted only after the watch that reconstructs the log has received it.
 pub(crate) fn forgettable(testbed: &Testbed, revision: u64) -> u64 {
     revision.min(testbed.processes.told_up_to())
 }
 
 /// Records a session's last acknowledged renewal, inferred from its remaining lease.
 ///
-/// The recorded TTL is the one that the client uses, which is shortened by the allowance for drift.
-/// When that TTL has passed, the client closes the session itself. From outside, that looks like an
-/// expiry.
+/// This function records the client's TTL, which is shorter than the server's to allow for clock
+/// drift. When the shorter TTL has passed, the client closes the session itself, and the checkers
+/// can't distinguish that from an expiry.
 pub(crate) fn record_last_renewal(recorder: &Recorder, session: &Session) {
     let now = Duration::from_nanos(recorder.now());
     let left = session.remaining();

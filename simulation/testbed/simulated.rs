@@ -1,4 +1,4 @@
-//! The testbed of the simulated world, which sees the internals of servers and clients.
+//! The testbed for the simulated world. It has access to the internals of servers and clients.
 
 use ringfence_client::{Lock, Session};
 
@@ -7,7 +7,8 @@ pub use crate::world::World as Testbed;
 
 pub type JoinHandle<T> = madsim::task::JoinHandle<T>;
 
-/// Abandons a session, as a crashed machine does. Returns true, since the simulation supports that.
+/// Abandons a session, as if its machine had crashed. Returns true, since the simulation supports
+/// that.
 pub(crate) fn abandon(session: &Session) -> bool {
     session.abandon();
     true
@@ -21,7 +22,7 @@ pub(crate) fn forgettable(_: &Testbed, revision: u64) -> u64 {
 /// Does nothing, since the client's hooks report renewals.
 pub(crate) fn record_last_renewal(_: &Recorder, _: &Session) {}
 
-/// Returns the lock unchanged, since the log reports its mode.
+/// Returns the lock unchanged, since the log already records each claim's mode.
 pub(crate) fn marked(lock: Lock, _: Mode) -> Lock {
     lock
 }

@@ -1,16 +1,17 @@
-//! Runs a test that compares two worlds in a process of its own. If other tests run worlds on other
-//! threads, two tasks sometimes wake in a different order. The reason is unknown.
+//! Runs a test in a process of its own. Tests that compare two worlds need this: if other tests run
+//! worlds on other threads of the same process, two tasks sometimes wake in a different order. The
+//! reason is unknown.
 
 use std::process::Command;
 
 /// The environment variable that marks the child process.
 const ALONE: &str = "RINGFENCE_TEST_ALONE";
 
-/// Returns true in a process that runs only this test. Otherwise starts such a process, waits for
-/// it, and returns false.
+/// Returns true if this is the child process that runs only this test. Otherwise starts that child
+/// process, waits for it, and returns false.
 ///
 /// # Panics
-/// If the test fails there.
+/// If the test fails in the child process.
 pub(crate) fn alone(test: &str) -> bool {
     if std::env::var_os(ALONE).is_some() {
         return true;

@@ -1,4 +1,5 @@
-//! Tests of a world under faults: its history is consistent, and a seed repeats exactly.
+//! Tests of a world under faults: the history is consistent, and the same seed gives exactly the
+//! same run.
 
 use std::{collections::BTreeMap, time::Duration};
 

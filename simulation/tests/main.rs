@@ -1,5 +1,6 @@
 //! Tests of the program, of worlds with and without faults, and of the scenarios. They are a
-//! separate target, because tests inside the library would compile all of it again.
+//! separate cargo target, because unit tests would make cargo compile the whole library a second
+//! time.
 
 #[cfg(madsim)]
 mod alone;

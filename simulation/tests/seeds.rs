@@ -1,5 +1,5 @@
-//! Tests of the program `simulation`: passing seeds, determinism across processes, kept schedules,
-//! and its message in a build without madsim.
+//! Tests of the `simulation` program: seeds pass, runs are deterministic across processes, saved
+//! schedules pass, and a build without madsim explains how to run the simulation.
 
 use std::process::{Command, Output};
 
@@ -44,7 +44,8 @@ mod simulated {
         }
     }
 
-    /// Replays the schedules in `regressions/`, each of which reproduces a fixed bug.
+    /// Replays the schedules in `regressions/`, each of which triggered a bug that has since been
+    /// fixed.
     #[test]
     fn kept_schedules_pass() {
         let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions");

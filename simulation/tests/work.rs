@@ -134,7 +134,7 @@ fn without_faults_all_kinds_of_work_are_done() {
         Told::Failed(error) => Some(error.as_str()),
         _ => None,
     });
-    // Allow two errors: some watches have very short deadlines, and others are cancelled.
+    // Allow two kinds of error: some watches have very short deadlines, and others are cancelled.
     let failures: Vec<&str> = failures.filter(|error| !["unavailable", "Requested"].contains(error)).collect();
     assert!(failures.is_empty(), "{failures:?}");
     assert!(!history.last.is_empty());

@@ -1,9 +1,10 @@
-//! Reconstructs the log of real processes for the checkers, from watches of all keys. Each revision
-//! becomes one entry. A lock's owners are computed as the longest prefix of its queue that can
-//! share it, and the servers' answers are compared with that.
+//! Reconstructs the log of a cluster of real processes from watches on all keys, so that the
+//! checkers can use it. Each revision becomes one entry. A lock's owners are computed as the
+//! longest run of claims at the front of the queue that can share the lock. The servers' answers
+//! are then compared with these computed owners.
 //!
-//! Entries that changed no key are invisible: openings and renewals of sessions, and ends of
-//! sessions without keys.
+//! Watches don't show entries that change no key, so these events are missing from the
+//! reconstructed log: opening a session, renewing a session, and ending a session that has no keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +43,8 @@ impl Change {
     }
 }
 
-/// For each revision: the time at which a watcher first received it, and its changes in key order.
+/// For each revision: the time at which a watcher first received the revision, and the revision's
+/// changes in key order.
 pub type ByRevision = BTreeMap<u64, (Time, Vec<Change>)>;
 
 /// A claim in its queue.
@@ -53,7 +55,7 @@ struct Claim {
     owner: bool,
 }
 
-/// The claims of one name, by token.
+/// The claims on one lock, by token.
 type Queue = BTreeMap<u64, Claim>;
 
 /// The state of all queues at a revision.
@@ -76,9 +78,9 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
 
 /// What the clients' calls reveal about why sessions and claims ended.
 struct CallEvidence {
-    /// Sessions that a client may have closed, each with that call's start.
+    /// Sessions that a client may have closed, each with the start time of the closing call.
     closed: BTreeMap<u64, Time>,
-    /// Tokens that a client may have released, each with that call's start.
+    /// Tokens that a client may have released, each with the start time of the releasing call.
     released: BTreeMap<u64, Time>,
     /// The tokens of locks that a client received. Tokens of `LeaderLatch`es aren't included, since
     /// a latch resigns without a recorded call.
@@ -106,12 +108,12 @@ impl CallEvidence {
         known
     }
 
-    /// Returns true if a client may have closed the session by then.
+    /// Returns true if a client may have closed the session by the time `at`.
     fn closed_by(&self, session: u64, at: Time) -> bool {
         self.closed.get(&session).is_some_and(|start| *start <= at)
     }
 
-    /// Returns true if a client may have released the claim by then.
+    /// Returns true if a client may have released the claim by the time `at`.
     fn released_by(&self, token: u64, at: Time) -> bool {
         self.released.get(&token).is_some_and(|start| *start <= at)
     }
@@ -163,7 +165,7 @@ impl Queues {
         entry
     }
 
-    /// Owners and waiters of a name, oldest first.
+    /// Returns the tokens of a lock's owners and of its waiters, oldest first.
     fn describe(&self, name: &str) -> (Vec<u64>, Vec<u64>) {
         let claims = self.by_name.get(name).into_iter().flatten();
         let (owners, waiters): (Vec<_>, Vec<_>) = claims.partition(|(_, claim)| claim.owner);
@@ -193,14 +195,15 @@ fn grant(queue: &mut Queue) -> Vec<(u64, u64)> {
     granted
 }
 
-/// Returns the session that a key is bound to, for the keys below `s/`. Only the end of that
-/// session deletes such a key.
+/// For a key below `s/`, returns the session that the key is bound to. Such a key is deleted only
+/// when its session ends.
 fn session_of(key: &str) -> Option<u64> {
     let (session, _) = key.strip_prefix("s/")?.split_once('/')?;
     u64::from_str_radix(session, 16).ok()
 }
 
-/// Checks that each description of a lock shows its queue at the named revision.
+/// Checks that each answer to `Describe` matches the lock's queue at the revision given in that
+/// answer.
 #[must_use]
 pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     let known = CallEvidence::of(&[]);
@@ -232,8 +235,8 @@ pub fn described(told: &ByRevision, calls: &[Call]) -> Vec<Broken> {
     wrong
 }
 
-/// Returns for each revision a time by which it was certainly applied: when a client first received
-/// that revision or a later one.
+/// Returns each revision with a time by which it had certainly been applied. That is the time at
+/// which a client first received this revision or a later revision.
 #[must_use]
 pub fn known(history: &History, heard: &[(Time, u64)]) -> Vec<(u64, Time)> {
     let mut heard = heard.to_vec();

@@ -1,5 +1,5 @@
-//! Tests with handwritten watch events: the reconstructed log, and the violations that it must
-//! reveal.
+//! Tests that use handwritten watch events. They check the reconstructed log, and that the checkers
+//! can find violations in it.
 
 use super::*;
 use crate::{
@@ -68,7 +68,8 @@ fn a_claim_that_ends_without_a_release_counts_as_expired() {
         let calls = [held.clone(), call(99, action, Ended::Unknown)];
         assert_eq!(entries(&told, &calls)[&2].expired, [7]);
     }
-    // No client received the grant, so its caller may have withdrawn the claim. That is no expiry.
+    // No client received the grant, so its caller may have withdrawn the claim. That doesn't count
+    // as an expiry.
     assert_eq!(entries(&told, &[])[&2].expired, [0; 0]);
 }
 
@@ -157,7 +158,8 @@ fn two_owners_of_one_lock_are_found() {
     let released = Call { client: 1, start: 25, end: 30, action: release, ended: Ended::Ok(Answer::Done) };
     let both = vec![takes(1, 9, 7, 1), released.clone(), takes(11, 40, 8, 2)];
     assert_eq!(rejected(&told, both.clone(), vec![believes(1, 24), believes(2, 41)]), [""; 0]);
-    // The first client still believes in its lock after the second received its grant.
+    // The first client still believes that it owns the lock after the second client has been
+    // granted the lock.
     let belief = rejected(&told, both, vec![believes(1, 45)]);
     assert_eq!(belief, ["one_owner"]);
     // The second client receives its grant before the first releases the lock.

@@ -1,6 +1,6 @@
-//! A holder with `max_hold` is interrupted at its limit, and not before. It sends no renewal after
-//! the limit. A hung holder's lock is therefore freed when its session expires, which the checker
-//! `leases` verifies.
+//! A lock holder that sets `max_hold` is interrupted when that time limit is reached, and not
+//! earlier. After the limit, the holder sends no more renewals. So if the holder hangs, its session
+//! expires and its lock is freed. The `leases` checker verifies that expiry.
 
 use crate::{
     checkers::{
@@ -55,8 +55,8 @@ mod tests {
     #[test]
     fn a_holder_must_stop_at_its_limit() {
         accepts(check, &held(1_149, 1_150, 1_149));
-        // A late interruption is fine if the guard wasn't valid after the limit: the holder was
-        // paused.
+        // A paused holder may be interrupted late, provided that its guard was no longer valid
+        // after the limit.
         accepts(check, &held(500, 5_000, 500));
         rejects(check, &held(1_000, 1_050, 900), "interrupted early");
         rejects(check, &held(1_200, 1_250, 900), "still valid");

@@ -1,5 +1,5 @@
-//! If all candidates have priorities and yield to better ones, the best candidate leads after the
-//! faults end, and keeps its leadership.
+//! If all candidates have priorities and yield to candidates with a better priority, then the best
+//! candidate becomes leader after the faults end, and keeps its leadership.
 
 use crate::{
     checkers::{Findings, facts::Facts},
@@ -7,7 +7,8 @@ use crate::{
 };
 
 const SECOND: Time = 1_000_000_000;
-/// The best candidate must lead throughout this final part of the calm period after the faults.
+/// The best candidate must be the leader for at least this long at the end of the calm period that
+/// follows the faults.
 const STAYS_FOR: Time = 10 * SECOND;
 /// A leader checks its leadership at least this often.
 const SAMPLE_GAP_MAX: Time = SECOND;

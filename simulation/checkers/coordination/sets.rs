@@ -1,7 +1,8 @@
-//! A granted set has consecutive tokens from one log entry, and owned all its locks at once. Every
-//! set is granted after the faults end.
+//! When a set of locks is granted, its tokens are consecutive and come from one log entry, and the
+//! caller owned all the locks at the same time. After the faults end, every requested set is
+//! granted.
 //!
-//! The checker `queue_order` finds the claims that a failed set leaves behind.
+//! If a request for a set fails and leaves claims behind, the `queue_order` checker finds them.
 
 use crate::{
     checkers::{
@@ -11,8 +12,8 @@ use crate::{
     history::{Time, coordination::SetCall},
 };
 
-/// Maximum time for which a set may wait after the faults. It is long, because the claims of
-/// crashed clients must expire first.
+/// Maximum time that a caller may wait for a set of locks after the faults end. The limit is
+/// generous, because the claims of crashed clients must expire first.
 const WAIT_MAX: Time = 20_000_000_000;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -69,7 +70,8 @@ mod tests {
         SetCall { client: 1, start, end, locks, tokens: tokens.to_vec(), is_left_waiting: false }
     }
 
-    /// Builds one entry that grants lock `a` with token 1, and claims lock `b` with `token`.
+    /// Builds one entry that grants lock `a` with token 1, and claims lock `b` with the token
+    /// `token`.
     fn both(token: u64, granted: bool) -> Entry {
         let (mut entry, second) =
             (claims("a", 7, 1, Mode::Exclusive, true), claims("b", 7, token, Mode::Exclusive, granted));
@@ -79,8 +81,8 @@ mod tests {
         entry
     }
 
-    /// Builds a history that applies these entries at the times 10, 20 and so on. A call for a set
-    /// receives `tokens` at time 35.
+    /// Builds a history that applies these entries at the times 10, 20 and so on. A call that
+    /// acquires a set of locks receives `tokens` at time 35.
     fn granted(entries: Vec<Entry>, tokens: &[u64]) -> History {
         let mut history = calls(vec![]);
         log(&mut history, (1..).map(|n| n * 10).zip(entries).collect());

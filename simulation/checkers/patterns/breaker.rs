@@ -1,6 +1,6 @@
-//! The failures of one process don't open the circuit breakers of the others. After the faults,
-//! every breaker is closed, and every caller knows exactly the live instances, of which each
-//! process has one.
+//! Each process has its own circuit breaker. If calls fail in only one process, the breakers in the
+//! other processes stay closed. After the faults end, every breaker is closed, and every caller
+//! knows exactly the live instances. Each process runs one instance.
 
 use std::collections::BTreeSet;
 

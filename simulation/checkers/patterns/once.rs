@@ -1,5 +1,5 @@
-//! A run of the pattern `once` succeeds once, and no process starts it again afterwards. After the
-//! faults, a new run succeeds.
+//! A run of the `once` pattern succeeds at most once, and no process starts that run again after it
+//! has succeeded. After the faults end, a new run succeeds.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
     use crate::{checkers::hand::*, history::History};
 
-    /// Builds a history in which the key that records the run's state takes these values, at the
+    /// Builds a history in which the run's state key is set to each of `values` in turn, at the
     /// times 10, 20 and so on.
     fn marked(values: &[Option<&str>], notes: Vec<(u64, u64, Note)>) -> History {
         let mut history = noted(notes);

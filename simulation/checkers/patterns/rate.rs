@@ -12,8 +12,8 @@ use crate::{
 const SECOND: u64 = 1_000_000_000;
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
-    // The start and the number of calls of the worst period: of all periods that end now, the one
-    // that exceeds the rate by most.
+    // Track the worst period that ends now, which is the period whose calls exceed the rate by the
+    // most. `since` is its start, and `calls` is its number of calls.
     let (mut since, mut calls) = (0, 0);
     for Noted { at, process, note, .. } in &facts.history.patterns {
         match note {

@@ -1,8 +1,9 @@
-//! The steps of a saga's run take effect once and in order, then their undos in reverse, and every
-//! run ends.
+//! In each run of a saga, the steps take effect once and in order. If the run is undone, the undo
+//! actions take effect in reverse order. Every run ends.
 //!
-//! A run is recorded before its first effect, and only the owner of its share records progress.
-//! Each step adds its token to the run's data, so the log shows which owner wrote a record.
+//! A run is recorded before its first step takes effect. Only the process that owns the run's share
+//! (shard) records its progress. Each step adds the owner's token to the run's data, so the log
+//! shows which owner wrote each record.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ struct Run<'a> {
     recorded: Option<Time>,
     /// The number of steps whose results are recorded.
     results: usize,
-    /// The time at which the run ended, and true if it completed rather than being undone.
+    /// The time at which the run ended, and a flag that is true if the run completed, or false if
+    /// it was undone.
     ended: Option<(Time, bool)>,
     effects: Vec<(Time, &'a StepCall)>,
 }
@@ -110,8 +112,9 @@ mod tests {
         history::{History, Mode},
     };
 
-    /// Builds a history with a run that is recorded at time 10 and ends at 50. In `effects`, steps
-    /// count from 1, and a negative number undoes that step.
+    /// Builds a history with a run that is recorded at time 10 and ends at time 50. In `effects`,
+    /// `n` means that step `n` takes effect, and `-n` means that it is undone. Steps are numbered
+    /// from 1.
     fn run(from: Time, effects: &[isize], outcome: &str, token: u64) -> History {
         let call = |step: isize| StepCall {
             run: "a".into(),

@@ -1,4 +1,5 @@
-//! A share has one owner, and soon after the faults all shares are owned and spread evenly.
+//! Each share (shard) has at most one owner at a time. Soon after the faults end, every share has
+//! an owner, and the shares are spread evenly over the processes.
 
 use crate::{
     checkers::{Findings, facts::Facts},

@@ -1,7 +1,8 @@
 //! A stream's versions have no gaps, and each consumer reacts to each event once, in order.
 //!
-//! Writers append unique numbers to the streams `in-…`. A consumer copies each into its stream
-//! `out-CONSUMER`, but fails on the kind `Poison`, which must be parked instead.
+//! Writers append unique numbers to the streams `in-…`. Each consumer copies every number into its
+//! own stream `out-CONSUMER`. The consumer fails on events of the kind `Poison`, so those events
+//! must be parked (set aside) instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -80,8 +81,8 @@ mod tests {
     use super::*;
     use crate::{checkers::hand::*, history::History};
 
-    /// Builds a history that stores these events, each a key with its data. The data 0 stands for a
-    /// deletion.
+    /// Builds a history that stores these events, each given as a key and its data. If the data is
+    /// 0, the key is deleted instead.
     fn stored(events: &[(&str, u64)]) -> History {
         let mut history = noted([(9, 1, Note::Appended { stream: "in".into(), version: 1, data: 7 })]);
         let entries = (1..).zip(events).map(|(at, (key, data))| {

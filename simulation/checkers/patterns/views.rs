@@ -1,5 +1,5 @@
-//! A view equals the state at its revision, and never goes back. The view omits values that aren't
-//! numbers.
+//! A view's contents equal the state at the view's revision, and that revision never decreases. The
+//! view omits values that aren't numbers.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 //! A Redis key never expires before its TTL has passed, counted from when the client sent the
-//! command that set the TTL. It expires in the first entry at or after its expiry time. The upper
-//! bound in true time is that of the checker `leases`, minus the renewal window.
+//! command that set the TTL. The key expires in the first log entry at or after its expiry time. In
+//! true time, the expiry may be as late as the `leases` checker allows for a session, minus the
+//! renewal window.
 
 use super::replay::{Change, Replay};
 use crate::checkers::{

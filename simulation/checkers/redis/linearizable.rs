@@ -1,11 +1,14 @@
-//! Redis commands are linearizable in the order of the log. Each change of a key is its expiry, or
-//! the effect of a call that explains no other change. Each reply fits the key at some moment
-//! during its call. A command that reads the clock gets the time of an entry that was applied
-//! during the call.
+//! Redis commands are linearizable in log order:
 //!
-//! Several calls can explain one change, so the checker pairs them by bipartite matching. One
-//! matching must cover all changes, and another must cover all acknowledged writes. By the theorem
-//! of Mendelsohn and Dulmage, a single matching then covers both.
+//! - Each change of a key is either an expiry or the effect of a call. No call accounts for two
+//!   changes.
+//! - Each reply matches the key's state at some instant during the call.
+//! - A command that reads the clock gets the time of an entry that was applied during the call.
+//!
+//! Several calls may be able to explain the same change, so the checker pairs calls with changes by
+//! bipartite matching. It looks for one matching that covers all changes, and another that covers
+//! all acknowledged writes. If both exist, then by the Mendelsohn–Dulmage theorem a single matching
+//! covers the changes and the writes together.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +35,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 fn check_key(replay: &Replay<'_>, key: &str, calls: &[&Call], findings: &mut Findings) {
     let changes = replay.changes_of(key);
     let mut causes = vec![Vec::new(); changes.len()];
-    // The acknowledged calls that must have changed the key, and the changes that each can explain.
+    // `writes` lists the acknowledged calls that must have changed the key. `effects` lists, for
+    // each of those calls, the changes that it could have made.
     let (mut writes, mut effects) = (Vec::new(), Vec::new());
     for (number, call) in calls.iter().enumerate() {
         let window = replay.window(call);

@@ -1,6 +1,6 @@
 //! A subscriber receives every message that is published after the reply to its `SUBSCRIBE`, once
 //! and in order, until its connection ends. An acknowledged message is published exactly once, and
-//! a refused one never.
+//! a refused message is never published.
 
 use std::collections::BTreeMap;
 

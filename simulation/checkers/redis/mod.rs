@@ -1,5 +1,4 @@
-//! Checkers for Redis' protocol. They compare the clients' calls with the changes of their keys in
-//! the log.
+//! Checkers for Redis' protocol. They compare the clients' calls with the key changes in the log.
 
 pub(super) mod expiry;
 pub(super) mod linearizable;

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::history::redis::{Command, KEY_OUTLASTS_MS, Reply, Stored, Value};
 
-/// The state's clock at the two moments that matter to a command.
+/// The state's clock at two instants: when a command reads the time, and when the command is
+/// applied.
 #[derive(Clone, Copy)]
 pub(super) struct Clock {
     /// The clock's value when `TIME` or `PTTL` read it.
@@ -13,7 +14,8 @@ pub(super) struct Clock {
     pub applied_ms: u64,
 }
 
-/// Runs a command, and returns its reply and the resulting key. The result's token is meaningless.
+/// Runs a command, and returns the reply and the key's new state. The `token` field of that state
+/// is only a placeholder.
 pub(super) fn run(command: &Command, key: Option<&Stored>, clock: Clock) -> (Reply, Option<Stored>) {
     let written =
         |value, ttl_ms: u64| Some(Stored { value, end_ms: clock.applied_ms.saturating_add(ttl_ms), token: 0 });
@@ -59,8 +61,8 @@ pub(super) fn run(command: &Command, key: Option<&Stored>, clock: Clock) -> (Rep
     }
 }
 
-/// Infers the time that a command has read, from its reply or else from the key's resulting value.
-/// Returns `None` if the command doesn't read the clock in this state.
+/// Infers which clock value a command read. Uses the command's reply if possible, and otherwise the
+/// key's new value. Returns `None` if the command doesn't read the clock in this state.
 pub(super) fn clock_read(
     command: &Command,
     reply: Option<&Reply>,

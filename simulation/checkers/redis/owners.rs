@@ -1,6 +1,6 @@
-//! No two holders of a Redis lock believe at the same time that they have it.
+//! No two holders of a Redis lock believe at the same time that they hold the lock.
 //!
-//! The guarantee needs clocks that drift by less than the allowance.
+//! The guarantee holds only if clocks drift by less than the allowed maximum.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     if !facts.history.clocks_within_allowance {
         return;
     }
-    // A holder's belief is continuous. So two holders overlap if one records a belief between two
-    // beliefs of the other.
+    // A holder believes that it has the lock without interruption from its first recorded belief to
+    // its last. So two holders overlap if one records a belief between two beliefs of the other.
     let mut last: BTreeMap<&str, &Belief> = BTreeMap::new();
     let mut holders = BTreeSet::new();
     for belief in &facts.history.redis.beliefs {

@@ -1,4 +1,4 @@
-//! The changes of each Redis key in the log, and the calls that can explain them.
+//! The changes of each Redis key in the log, and the calls that could have caused those changes.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -67,8 +67,8 @@ impl<'a> Replay<'a> {
             && self.fits(call, (change.before, change.after), window.start..change.position + 1, change.position)
     }
 
-    /// Returns true if the call can be explained as a read: some state during the call gives its
-    /// reply, and stays unchanged.
+    /// Returns true if the call can be explained as a read: at some point during the call, the key
+    /// had a state in which the command returns this reply and changes nothing.
     pub fn is_read(&self, call: &Call) -> bool {
         let window = self.window(call);
         if let (Command::Exec { from, .. }, Outcome::Replied(Reply::Aborted)) = (&call.command, &call.outcome) {
@@ -98,8 +98,8 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns true if the call turns the first state into the second at this position of the log.
-    /// A time that the call has read must be the clock of one of the `fresh` entries, since older
-    /// entries can be arbitrarily far behind.
+    /// If the call read the clock, the value must come from one of the `fresh` entries, since the
+    /// clock of an older entry can be arbitrarily far behind.
     fn fits(
         &self,
         call: &Call,

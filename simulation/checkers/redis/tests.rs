@@ -13,7 +13,7 @@ const MS: Time = 1_000_000;
 const KEY: &str = "sim:k";
 
 /// Builds a history with an entry every 100 ms for 10 s, in which the state's clock equals true
-/// time. The key takes these states at these times, in milliseconds.
+/// time. `states` lists the key's successive states, each with its time in milliseconds.
 fn history(states: &[(u64, Option<Stored>)], sent: Vec<Call>) -> History {
     let mut history = History { end: 10_000 * MS, ..calls(Vec::new()) };
     let entry = |index: u64| (index * 100 * MS, Entry { clock_ms: Some(index * 100), ..Entry::default() });
@@ -45,8 +45,8 @@ fn set(holder: &str, outcome: Outcome) -> Call {
     call(90, 110, Command::Set { holder: holder.into(), ttl_ms: 5_000, only_if_absent: true }, outcome)
 }
 
-/// Builds a history in which holder `a` sets the key at 100 ms, to expire at 5100 ms. The given
-/// states and calls follow.
+/// Builds a history in which holder `a` sets the key at 100 ms, to expire at 5100 ms. After that
+/// come the key states in `states` and the calls in `later`.
 fn held(states: &[(u64, Option<Stored>)], mut later: Vec<Call>) -> History {
     later.insert(0, set("a", Outcome::Replied(Reply::Text("OK".into()))));
     history(&[&[(100, text("a", 5_100, 1))], states].concat(), later)
@@ -81,7 +81,8 @@ fn a_change_explains_only_one_write_and_a_write_only_one_change() {
         |start_ms| call(start_ms, start_ms, Command::Enter { holder: "a".into(), ttl_ms: 900 }, Outcome::Unknown);
     let twice = [(100, numbered("a", 1, 1_000)), (200, numbered("a", 2, 1_100))];
     rejects(linearizable::check, &history(&twice, vec![enter(50)]), "no call explains");
-    // Both calls fit the first change, but only one fits the second. A greedy matching would fail.
+    // Both calls fit the first change, but only one call fits the second change. A greedy matching
+    // would fail.
     let acknowledged = Call { end: 150 * MS, outcome: Outcome::Replied(Reply::Nil), ..enter(60) };
     accepts(linearizable::check, &history(&twice, vec![enter(50), acknowledged]));
 }

@@ -1,5 +1,6 @@
-//! Each new value of a Redis string has a higher token than all before it, and renewals keep the
-//! token. The checker `redis_linearizable` compares `RINGFENCE.TOKEN` with these tokens.
+//! Each new value of a Redis string has a higher token than all earlier values, and renewals keep
+//! the token. The `redis_linearizable` checker compares the replies to `RINGFENCE.TOKEN` with these
+//! tokens.
 
 use super::replay::Replay;
 use crate::{

@@ -1,8 +1,9 @@
-//! A waiter learns of its grant within a bounded time. So does an observer of each new leader or
-//! value.
+//! A waiter learns of its grant within a bounded time. Likewise, an election's observer learns of
+//! each new leader or value within a bounded time.
 //!
-//! The bounds hold even during faults. A late notification is excused only by a fault of the
-//! caller's machine, of its links, or of its server if it uses only one.
+//! The bounds hold even during faults. A late notification is excused only by a fault in the
+//! caller's machine or network links. If the caller uses only one server, a fault in that server is
+//! an excuse too.
 
 #[cfg(test)]
 mod tests;
@@ -17,13 +18,14 @@ use super::{
 use crate::history::{Action, Applied, Awaited, Changed, History, Machine, Observed, Server, Time, Wait};
 
 const SECOND: Time = 1_000_000_000;
-/// Maximum time from a server applying a change until its caller is notified.
+/// Maximum time from a server applying a change until that server notifies the waiting caller.
 const NOTICE_MAX: Time = SECOND / 2;
-/// Maximum time from a call until its member starts to wait for the grant. The member may first
-/// have to wait for a leader, and then for the reply to the claim.
+/// Maximum time from the start of a call until the member that serves it starts to wait for the
+/// grant. Before that, the member may have to wait for a leader, and then for the result of
+/// proposing the claim.
 const CLAIM_MAX: Time = 11 * SECOND;
-/// Maximum time for our client to move to a working member. It checks its member every 4 s with a
-/// timeout of 1.5 s, and then has to find another.
+/// Maximum time for our client to move to a working member. The client checks its current member
+/// every 4 s with a timeout of 1.5 s. After a failed check, it still has to find another member.
 const MOVE_MAX: Time = 10 * SECOND;
 
 /// The entries that each server applied, in order of time.
@@ -79,10 +81,11 @@ fn late_grant(
 }
 
 /// Finds the claim that the caller waited for. Returns the index of the entry that granted or ended
-/// it, its token, and the claim.
+/// the claim, the claim's token, and the claim itself.
 ///
-/// A late request of an earlier call can give the session a second claim during the wait. If the
-/// caller's answer doesn't say which claim is its own, the claim that was decided last counts.
+/// A delayed request from an earlier call can give the session a second claim during the wait. If
+/// the caller's answer doesn't say which claim the caller waited for, this function picks the claim
+/// that was granted or ended last.
 fn awaited_claim<'f, 'a>(
     facts: &'f Facts<'a>,
     wait: &Wait,
@@ -122,8 +125,8 @@ fn late_leader(
     })
 }
 
-/// Returns true if a fault struck the caller, its links or its only server between its call and
-/// `due`.
+/// Returns true if a fault affected the caller, its links or its only server between the start of
+/// the call and `due`.
 fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
     let (client, server) = (Machine::Client(wait.client), wait.server.map(Machine::Server));
     let matters = |ends: [Machine; 2]| match server {
@@ -139,8 +142,8 @@ fn is_excused(history: &History, wait: &Wait, due: Time) -> bool {
         };
         (*at, !broken.is_empty())
     });
-    // Faults of messages and connections don't affect raw gRPC calls to one server, so they are no
-    // excuse there.
+    // Injected faults of client messages and connections don't affect raw gRPC calls to a single
+    // server, so these faults don't excuse such calls.
     let trouble = history.client_trouble.iter().copied().filter(|_| server.is_none());
     is_ever_on(conditions, wait.from, due) || is_ever_on(trouble, wait.from, due)
 }

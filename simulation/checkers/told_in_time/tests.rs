@@ -1,8 +1,8 @@
 use super::{super::hand::*, SECOND, check};
 use crate::history::*;
 
-/// Builds a history in which session 2 waits from second 1 until the second `until`. Its claim is
-/// granted in second 12, and the cluster applies an entry each second.
+/// Builds a history in which session 2 waits for a lock from 1 s to `until` seconds. Its claim is
+/// granted at 12 s. The cluster applies an entry each second.
 fn granted(server: Option<Server>, until: u64) -> History {
     let entry = |second| match second {
         1 => claims("l", 1, 1, Mode::Exclusive, true),
@@ -34,7 +34,8 @@ fn a_late_notification_of_a_grant_is_rejected() {
 
 #[test]
 fn a_second_claim_of_the_session_is_not_taken_for_the_callers() {
-    // A late request of an earlier call makes claim 3, which its client withdraws in second 4.
+    // A delayed request from an earlier call creates claim 3. The client withdraws that claim at 4
+    // s.
     let with_second_claim = |until, is_withdrawn| {
         let mut history = granted(None, until);
         history.entries.insert(3, claims("l", 2, 3, Mode::Exclusive, false));
@@ -46,7 +47,8 @@ fn a_second_claim_of_the_session_is_not_taken_for_the_callers() {
     };
     accepts(check, &with_second_claim(22, true));
     rejects(check, &with_second_claim(23, true), "token 2 was granted");
-    // If claim 3 stays in the queue, only the caller's answer shows that it waited for claim 2.
+    // If claim 3 stays in the queue, only the caller's answer shows that the caller waited for
+    // claim 2.
     accepts(check, &with_second_claim(23, false));
     let calls = vec![call(1, SECOND, 23 * SECOND, acquire("l", Mode::Exclusive, 2), token(2))];
     rejects(check, &History { calls, ..with_second_claim(23, false) }, "token 2 was granted");

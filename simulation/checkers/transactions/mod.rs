@@ -19,7 +19,8 @@ use super::{
 use crate::history::{Action, Answer, Call, Ended};
 use model::{Model, Written, plain};
 
-/// Returns the keys and values that a transaction may write, including nested ones.
+/// Returns the keys and values that a transaction may write, including those in nested
+/// transactions.
 pub(super) fn puts(txn: &Txn) -> Vec<(&str, &str)> {
     let mut all = Vec::new();
     for op in txn.then.iter().chain(&txn.otherwise) {
@@ -79,7 +80,7 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         model.ends.clock_ms = facts.history.entries.get(&index).and_then(|entry| entry.clock_ms).unwrap_or_default();
         // Identify an unanswered transaction by a value that it wrote. Only the value's first
-        // appearance counts, since a later write can keep the old value.
+        // appearance counts, since a later write can leave the value unchanged.
         let new = written.values().flatten().filter_map(|version| by_value.remove(text(&version.value)));
         let unanswered = new.collect::<Vec<_>>().first().copied();
         let txn_call = made.remove(&revision).or(unanswered);

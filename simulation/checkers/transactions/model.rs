@@ -13,7 +13,8 @@ use super::ends::Ends;
 
 /// All keys.
 pub(super) type Keys = BTreeMap<Bytes, KeyVersion>;
-/// Keys that were written, or deleted.
+/// The keys that a revision changed, each with its new version, or with `None` if the key was
+/// deleted.
 pub(super) type Written = BTreeMap<Bytes, Option<KeyVersion>>;
 
 /// The state between two revisions.
@@ -25,7 +26,7 @@ pub(super) struct Model {
     pub level: u32,
 }
 
-/// Removes the wall-clock time from a version, since no guarantee covers it.
+/// Removes the wall-clock time from a version, since that time comes with no guarantee.
 pub(super) fn plain(version: &KeyVersion) -> KeyVersion {
     KeyVersion { wall_ms: 0, ..version.clone() }
 }
@@ -71,7 +72,7 @@ struct Execution<'a> {
     ends: Ends,
     done: Written,
     revision: u64,
-    /// The log's writes, which supply the numbers of sequential names.
+    /// The writes that the log recorded. The model takes the numbers of sequential names from them.
     written: &'a Written,
 }
 
@@ -213,7 +214,8 @@ fn holds(Model { keys, ends, .. }: &Model, compare: &Compare) -> bool {
     })
 }
 
-/// Lists the children of a path. A deeper key appears as its first path segment.
+/// Lists the children of a path. A key that is nested more deeply is listed as the direct child
+/// that contains it.
 fn children(keys: &Keys, path: &Bytes) -> Vec<KeyVersion> {
     let mut found = Keys::new();
     for key in keys.keys() {

@@ -25,7 +25,7 @@ fn entry(versions: &[KeyVersion]) -> Entry {
 }
 
 /// Builds a history in which revision 1 writes `a` and `b`. Then the transaction runs, and revision
-/// 2 has the versions `second`.
+/// 2 writes the key versions in `second`.
 fn asked(txn: Txn, ended: Ended, second: &[KeyVersion]) -> History {
     let mut history = calls(vec![call(1, 15, 25, Action::Txn { txn }, ended)]);
     let first = [kept("a", "x", 1, 1, 1), kept("b", "y", 1, 1, 1)];
@@ -45,8 +45,8 @@ fn reply(succeeded: bool, revision: u64, results: Vec<OpReply>) -> TxnReply {
     TxnReply { succeeded, revision, results }
 }
 
-/// Builds a transaction that writes `a` if `a` is `x`. A nested transaction then writes `b` under
-/// the same comparison.
+/// Builds a transaction that writes `a` if the value of `a` is `x`. A nested transaction then
+/// writes `b` under the same comparison.
 fn nested() -> Txn {
     let is_x = || vec![Compare::new("a".into(), Relation::Equal, Target::Value("x".into()))];
     let inner = Txn { compare: is_x(), then: vec![put("b", "w")], otherwise: vec![put("b", "never")] };

@@ -24,7 +24,7 @@ pub(super) struct Reply<'a> {
     pub answer: &'a Answer,
 }
 
-/// Returns a connection's calls in the order of their requests.
+/// Returns the calls made on a connection, in the order in which they were sent.
 pub(super) fn of_connection(connection: &Connection) -> Vec<Call<'_>> {
     let (mut calls, mut seen) = (Vec::new(), connection.last_zxid);
     for (at, message) in &connection.messages {

@@ -1,7 +1,9 @@
-//! The lock recipe has one owner at a time, and each owner has a greater czxid than the one before.
+//! ZooKeeper's lock recipe has one owner at a time, and each owner's node has a greater czxid than
+//! the previous owner's node.
 //!
-//! Owners are ordered by the zxids of their listings, since a paused client can read its listing
-//! after it has lost the lock.
+//! A client learns that it owns the lock by listing the lock's children. The checker orders owners
+//! by the zxid of that listing, not by time, since a paused client may read the reply only after it
+//! has lost the lock.
 
 use super::tree::Tree;
 use crate::{

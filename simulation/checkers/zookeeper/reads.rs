@@ -1,5 +1,5 @@
-//! A read shows the state at its zxid, with the node's whole stat. It sees all writes that its
-//! session sent before it, and none that the session sent after it.
+//! A read returns the state at the reply's zxid, including every field of the node's stat. The read
+//! reflects all writes that its session sent earlier, and no write that the session sent later.
 
 use super::{
     calls::{self, Reply},
@@ -46,7 +46,8 @@ fn read(tree: &Tree<'_>, kind: ReadKind, path: &str, revision: u64) -> Answer {
     Answer::Node { data: (kind == ReadKind::Data).then(|| node.data.to_owned()), stat: tree.stat(path, node, revision) }
 }
 
-/// Returns true if a read of `path` can show the change. Other changes may overtake the read.
+/// Returns true if the change can affect the result of reading `path`. A change that can't is
+/// allowed to overtake the read.
 fn affects(change: &Change, path: &str) -> bool {
     change.path() == path || (parent(change.path()) == path && !matches!(change, Change::Set { .. }))
 }

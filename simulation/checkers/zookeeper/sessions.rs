@@ -1,8 +1,9 @@
-//! A session lasts one timeout after its client's last message. Its server renews it no later than
-//! a third of the timeout after that message.
+//! A session lives for at least one timeout after its client's last message. The server renews the
+//! session no later than a third of the timeout after that message.
 //!
-//! Both bounds need a cluster without faults. Under faults, a session still lasts a whole timeout
-//! after an answered handshake, and two thirds of the timeout after an answered ping.
+//! These two bounds hold only in a cluster without faults. Under faults, a session still lives for
+//! a whole timeout after an answered handshake, and for two thirds of the timeout after an answered
+//! ping.
 
 use std::collections::BTreeMap;
 
@@ -19,17 +20,17 @@ use crate::{
 const MS: Time = 1_000_000;
 /// Maximum time for a renewal to be batched, proposed and applied.
 const RENEWAL_MAX: Time = 1_000 * MS;
-/// The members need up to this long to work together again after a repair or a change of voters.
+/// Maximum time that the cluster needs to recover after a fault is repaired or the voters change.
 const RECOVERY_MAX: Time = 5_000 * MS;
 /// If faults delay messages and syncs by more than this, a server may give up on a renewal.
 const DELAY_MAX: Time = 100 * MS;
 
-/// A message of a client.
+/// A message that a client sent.
 struct Sent {
     at: Time,
     answered: Option<Time>,
-    /// For how many thirds of the timeout an answer to this message keeps the session alive, even
-    /// under faults.
+    /// How long the session must stay alive if this message is answered, in thirds of the timeout.
+    /// This minimum holds even under faults.
     thirds: u64,
 }
 
@@ -54,8 +55,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         for (id, (timeout, sent)) in entry.renewed.iter().filter_map(|id| sessions.get_key_value(id)) {
-            // Skip the check while a message is unanswered: it may reach the server at any time,
-            // and cause a renewal.
+            // Skip the check while a message is unanswered: that message may reach the server at
+            // any time, and cause a renewal.
             let heard = sent.iter().filter(|sent| sent.at <= at).map(|sent| sent.answered);
             let Some(heard) = heard.collect::<Option<Vec<_>>>().and_then(|all| all.into_iter().max()) else { continue };
             if at > heard + timeout / 3 + RENEWAL_MAX && is_calm(facts, &weather, heard, at) {
@@ -68,8 +69,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 
 fn messages(connection: &Connection) -> Vec<Sent> {
     let greeted = connection.greeted;
-    // The client sends more only after the handshake is answered. So its first message or ping
-    // bounds the time of that answer.
+    // The client sends nothing else until the handshake is answered. So the answer arrived no later
+    // than the client's first request or ping.
     let first =
         connection.messages.first().map(|(at, _)| *at).into_iter().chain(connection.pings.first().copied()).min();
     let handshake = Sent { at: greeted, answered: first, thirds: 3 };
@@ -87,7 +88,8 @@ fn is_calm(facts: &Facts<'_>, weather: &Weather, from: Time, to: Time) -> bool {
     for changed in facts.history.conditions.iter().take_while(|changed| changed.at <= to) {
         let (ends, is_broken) = changed.now.subject();
         if ends.iter().all(|end| matches!(end, Machine::Server(_))) {
-            // A recent repair also counts as broken, since the cluster may still be recovering.
+            // A machine or link that was repaired recently still counts as broken, since the
+            // cluster may still be recovering.
             broken.insert(ends, is_broken || changed.at + RECOVERY_MAX >= from);
         }
     }

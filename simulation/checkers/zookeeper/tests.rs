@@ -117,7 +117,7 @@ fn a_read_must_see_exactly_the_earlier_writes() {
 
 #[test]
 fn each_counter_of_a_stat_is_compared() {
-    // By revision 5, the children `a` and `b` were created, and `a` was deleted.
+    // By revision 5, the children `a` and `b` have been created, and `a` has been deleted.
     let right = Stat { czxid: 1, mzxid: 1, pzxid: 5, cversion: 3, data_length: 2, children: 1, ..Stat::default() };
     let answered = |stat| {
         let exists = Request::Read { kind: ReadKind::Exists, path: "/d".into(), watch: false };
@@ -138,8 +138,8 @@ fn each_counter_of_a_stat_is_compared() {
 
 const SECOND: u64 = 1_000_000_000;
 
-/// Builds a history in which session 7 has a timeout of 6 s. Its client connects in second 1, and
-/// pings in second 10.
+/// Builds a history in which session 7 has a timeout of 6 s. Its client connects at 1 s, and pings
+/// at 10 s.
 fn pinged(second: u64, entry: Entry) -> History {
     let (pings, pongs) = (vec![10 * SECOND], vec![10 * SECOND + 1]);
     let connection =

@@ -1,4 +1,5 @@
-//! The nodes at each revision, and the events of their changes, according to the log.
+//! Derives from the log which nodes exist at each revision, and which watch events each change
+//! triggers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +23,7 @@ pub(super) struct Node<'a> {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Event<'a> {
     pub revision: u64,
-    /// Distinguishes equal events of one revision.
+    /// Distinguishes otherwise identical events within one revision.
     pub index: usize,
     pub kind: EventKind,
     pub path: &'a str,
@@ -85,7 +86,8 @@ impl<'a> Tree<'a> {
         *self.versions.get(path)?.range(..=revision).next_back()?.1
     }
 
-    /// The stat that ZooKeeper would give for this node at a revision. No client sets an ACL.
+    /// Computes the stat that ZooKeeper would return for this node at a revision. Assumes that the
+    /// node's ACL never changed, since the workload sets no ACLs.
     pub fn stat(&self, path: &str, node: Node<'a>, revision: u64) -> Stat {
         let Node { data, czxid, mzxid, version } = node;
         let of_children =
@@ -125,8 +127,8 @@ impl<'a> Tree<'a> {
         self.written.get(data).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the revision in which a request took effect, if the request writes data that
-    /// identifies it.
+    /// Returns the revision in which a request took effect. Works only for requests that write
+    /// data, since the unique data identifies the write in the log.
     pub fn revision(&self, request: &Request) -> Option<u64> {
         request.changes().iter().filter_map(Change::data).find_map(|data| self.revisions(data).first().copied())
     }

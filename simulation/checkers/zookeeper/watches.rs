@@ -1,5 +1,6 @@
 //! A client gets each event of its watches once, in the order of revisions, and before any reply
-//! whose zxid includes the change. `setWatches` reports the changes that the client has missed.
+//! whose zxid is at or after the event's revision. `setWatches` reports the changes that the client
+//! has missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,14 +28,14 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
 /// Checks a connection's messages in order, and returns the first violation.
 fn follow<'a>(facts: &Facts<'_>, tree: &Tree<'a>, connection: &'a Connection) -> Result<(), (Time, String)> {
     let calls: BTreeMap<_, _> = calls::of_connection(connection).into_iter().map(|call| (call.xid, call)).collect();
-    // All events that the watches set so far have yet to deliver. Overlapping watches share one
-    // event.
+    // The events that the connection's watches must still deliver. If several watches cover the
+    // same change, the client gets only one event.
     let mut due = BTreeSet::new();
     for (at, message) in &connection.messages {
         match message {
             Message::Request { xid, request: Request::SetWatches { zxid, watches } } => {
-                // Stop if there is no reply, since only the reply's zxid shows which state the
-                // server compared the watches with.
+                // Stop checking if `setWatches` got no reply. Without the reply's zxid, we can't
+                // know which state the server used to find the missed changes.
                 let Some(reply) = calls.get(xid).and_then(|call| call.reply) else { break };
                 for (kind, path) in watches {
                     match missed(tree, *kind, path, *zxid, reply.zxid) {
@@ -71,14 +72,14 @@ fn overtaken(Event { revision, kind, path, .. }: &Event<'_>, by: &Message) -> St
     format!("event {kind:?} {path} of revision {revision} is lost or late: the client got {by}")
 }
 
-/// Returns the events that a watch gets if it is set at this revision.
+/// Returns the events that a watch must deliver if the client sets the watch at `revision`.
 fn events<'a>(tree: &Tree<'a>, watch: WatchKind, path: &str, revision: u64) -> Vec<Event<'a>> {
     let events = tree.events(revision, u64::MAX).filter(|event| watch.gets(path, event.kind, event.path));
     events.take(if watch.persists() { usize::MAX } else { 1 }).collect()
 }
 
-/// Returns the event that `setWatches` fires at once, by ZooKeeper's rules, because the node
-/// changed after the zxid `seen`.
+/// If the node changed after the zxid `seen`, returns the event that `setWatches` must fire
+/// immediately according to ZooKeeper's rules.
 fn missed(tree: &Tree<'_>, watch: WatchKind, path: &str, seen: u64, now: u64) -> Option<EventKind> {
     match (watch, tree.node(path, now)) {
         (WatchKind::Persistent | WatchKind::Recursive, _) | (WatchKind::Exists, None) => None,

@@ -1,5 +1,6 @@
-//! A session's writes take effect in the order in which it sent them, also across connections. An
-//! acknowledged write takes effect once, a failed one never, and an unanswered one at most once.
+//! A session's writes take effect in the order in which the client sent them, also across
+//! connections. An acknowledged write takes effect once, a failed write never takes effect, and an
+//! unanswered write takes effect at most once.
 
 use super::{
     calls::{self, Call, Reply},
@@ -27,7 +28,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     }
 }
 
-/// Returns the write's revision, if known. The session's previous write made the revision `last`.
+/// Checks a write, and returns its revision if that is known. `last` is the revision of the
+/// session's previous write.
 fn check_write(tree: &Tree<'_>, call: &Call<'_>, last: u64) -> Result<Option<u64>, String> {
     let (changes, made) = (call.request.changes(), tree.revision(call.request));
     let written: Vec<&[u64]> = changes.iter().filter_map(Change::data).map(|data| tree.revisions(data)).collect();

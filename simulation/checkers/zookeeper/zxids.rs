@@ -1,5 +1,6 @@
-//! A client's zxids never go back, on any server. A reply never names a revision that doesn't exist
-//! yet, and the reply to `sync` covers everything that was applied before the request.
+//! A client's zxids never decrease, even if the client moves to another server. A reply never names
+//! a revision that doesn't exist yet, and the reply to `sync` covers everything that was applied
+//! before the request.
 
 use super::calls::{self, Reply};
 use crate::{

@@ -20,8 +20,8 @@ const DURATION_BARS: usize = 40;
 /// A segment of a bar: its value, colour and label.
 type Part<'a> = (u64, &'a str, &'a str);
 
-/// Renders the page for a set of seeds. `all_marks` are the required marks, and `options` are the
-/// command-line options of the run.
+/// Renders the page for a set of seeds. `all_marks` are the marks that the seeds must hit, and
+/// `options` are the command-line options of the run.
 #[must_use]
 pub fn batch_page(totals: &Totals, all_marks: &[&str], options: &str) -> String {
     let figures = &totals.figures;

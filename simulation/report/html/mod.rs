@@ -1,4 +1,5 @@
-//! HTML reports. Each is one self-contained file without scripts, with a light and a dark theme.
+//! HTML reports. Each report is one self-contained file. It has a light and a dark theme, and needs
+//! no scripts.
 //!
 //! - [`seed_page`]: the time line of one seed.
 //! - [`batch_page`]: charts of many seeds.
@@ -68,7 +69,7 @@ fn page(title: &str, body: &str) -> String {
     )
 }
 
-/// Renders a row of tiles, each with a number and its name.
+/// Renders a row of tiles, each with a number and a label.
 fn tiles<'a>(all: impl IntoIterator<Item = (&'a str, String)>) -> String {
     let mut html = "<div class=\"tiles\">\n".to_owned();
     for (name, value) in all {

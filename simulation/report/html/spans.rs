@@ -22,7 +22,8 @@ pub struct Span<T> {
     pub what: T,
 }
 
-/// Returns the intervals in which a machine ran or was paused. It was down in between.
+/// Returns the intervals in which a machine ran or was paused. Between these intervals, the machine
+/// was down.
 #[must_use]
 pub fn lives(history: &History, of: Machine) -> Vec<Span<Activity>> {
     let mut spans: Vec<Span<Activity>> = Vec::new();
@@ -48,8 +49,8 @@ pub fn lives(history: &History, of: Machine) -> Vec<Span<Activity>> {
 /// A machine's connectivity during an interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Connected {
-    /// The side of the servers' partition that the machine was on, from 0. `None` for a client, or
-    /// if the servers weren't partitioned.
+    /// Which side of the network partition the machine was on. Sides are numbered from 0. `None`
+    /// for a client, or if the servers weren't partitioned.
     pub side: Option<usize>,
     /// Descriptions of the machine's cut links.
     pub cut: Vec<String>,
@@ -161,7 +162,7 @@ pub fn owners(history: &History) -> BTreeMap<String, Vec<Span<Owner>>> {
 }
 
 /// Returns the sessions' lifetimes, each with the session's id, its client, and a flag that is true
-/// if it expired.
+/// if the session expired.
 #[must_use]
 pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     let applied = first_applied(history);
@@ -190,7 +191,8 @@ pub fn sessions(history: &History) -> Vec<Span<(u64, Option<u32>, bool)>> {
     open.into_values().collect()
 }
 
-/// Returns when an entry was first applied, or else when the next one was.
+/// Returns when an entry was first applied. If that is unknown, uses the next entry whose time is
+/// known.
 fn time_of(applied: &BTreeMap<u64, Time>, index: u64, end: Time) -> Time {
     applied.range(index..).next().map_or(end, |(_, at)| *at)
 }

@@ -20,12 +20,12 @@ const WIDTH_MIN: f64 = 1000.0;
 const WIDTH_MAX: f64 = 8000.0;
 /// Height of the axis.
 const AXIS: f64 = 26.0;
-/// Height of a lane of one row.
+/// The height of a lane that has a single row.
 const LANE: f64 = 30.0;
 /// Height of each row of bars in a lane.
 const ROW: f64 = 17.0;
-/// Maximum number of lanes for locks, and likewise for watches. A browser couldn't open a page with
-/// all of them.
+/// Maximum number of lanes for locks, and likewise for watches. Without a limit, the page could be
+/// too large for a browser.
 const LANES_MAX: usize = 60;
 
 /// The lanes drawn so far.
@@ -142,7 +142,7 @@ impl Picture<'_> {
         ));
     }
 
-    /// Labels a bar, if it is wide enough.
+    /// Labels a bar, if the bar is wide enough for the label.
     fn label(&mut self, (from, until): (Time, Time), y: f64, words: &str) {
         let x = self.x(from);
         let available = self.x(until) - x;
@@ -227,7 +227,7 @@ impl Picture<'_> {
         }
     }
 
-    /// Draws the strip that shows a machine's side of each partition.
+    /// Draws the strip that shows which side of each network partition a machine was on.
     fn cuts(&mut self, servers: &[u64], machine: Machine, y: f64) {
         for span in connections(self.history, servers, machine) {
             let cut =

@@ -55,8 +55,8 @@ async fn take(client: &Client) -> Result<Vec<u8>, Error> {
     Ok(file)
 }
 
-/// Records a read at the backup's oldest revision, and the result of restoring the backup. Returns
-/// the backup's keys.
+/// Reads the backup at its oldest revision, and restores it. Records both results in the history.
+/// Returns the backup's keys.
 fn examine(worker: &Worker, file: &[u8]) -> Result<Answer, Failure> {
     let (header, saved) = ringfence_codec::backup::read(file)?;
     let oldest = saved.read(&Stats)?.compacted;
@@ -127,8 +127,8 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
     let commands = [Command::OpenSession(OpenSession::new(session, 1_000, "restored")), Command::Claim(claim)];
     let requests = commands.map(|command| Request { by: by.clone(), ..command.into() }).into();
     let reply = state.apply(&Entry { requests, ..Entry::default() }).replies.pop();
-    // Discard the effects of this private state, or they would be recorded with the next entry of
-    // the world's log.
+    // This state is a private copy, so discard the effects that it reported. Otherwise they would
+    // be recorded as part of the next entry in the simulated cluster's log.
     drop(effects::take());
     match reply {
         Some(Ok(Reply::Claimed(claim))) => Ok(claim.token),
@@ -136,7 +136,7 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
     }
 }
 
-/// Advances a restored state's clock until all sessions have expired. Returns how long each one
+/// Advances a restored state's clock until all sessions have expired. Returns how long each session
 /// lived.
 fn lives_ms(mut state: State) -> Result<BTreeMap<u64, u64>, Refusal> {
     let (start_ms, mut lives_ms) = (state.read(&Stats)?.clock_ms, BTreeMap::new());

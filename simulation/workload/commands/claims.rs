@@ -1,5 +1,5 @@
-//! Takes and releases locks by transactions, as clients of other protocols do. The client's claim
-//! is a key bound to its lease, and the oldest key owns the lock.
+//! Takes and releases locks with plain transactions, as clients of other protocols do. A client's
+//! claim is a key bound to the client's lease, and the oldest key owns the lock.
 
 use std::time::Duration;
 
@@ -19,13 +19,14 @@ use crate::{
 /// The error kind of a release that finds no claim.
 pub(in crate::workload) const NOT_HELD: &str = "not_held";
 
-/// A worker that takes locks by transactions, several in a row with the same session.
+/// A worker that takes locks with transactions. It uses the same session for several locks in a
+/// row.
 pub(in crate::workload) async fn claimer(mut worker: Worker) {
     while !worker.stopped() {
         if let Some(session) = worker.open_session().await {
             for _ in 0..worker.below(8) + 1 {
-                // Stop using the session if its claim may still exist. A delayed deletion would
-                // also delete the next claim, which has the same key.
+                // Stop using the session if the last claim may still exist. A delayed deletion
+                // would also delete the next claim, which has the same key.
                 if worker.stopped() || !session.is_valid() || !one_turn(&mut worker, &session).await {
                     break;
                 }
@@ -44,7 +45,7 @@ struct Wanted<'a> {
     session: &'a Session,
 }
 
-/// Takes and releases a lock. Returns false if its claim may still exist.
+/// Takes and releases a lock. Returns false if the claim may still exist.
 async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
     let number = worker.common.weights.locks.len();
     let lock = locks::name(worker.below(number));
@@ -114,7 +115,7 @@ async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
     false
 }
 
-/// Holds a lock for a while unless it is lost, and makes fenced writes.
+/// Holds a lock for a while, and makes fenced writes meanwhile. Stops early if the lock is lost.
 pub(in crate::workload) async fn hold(worker: &mut Worker, lock: &str, token: u64, owns: impl Fn() -> bool) {
     let longest = worker.common.weights.hold_ms_max;
     let until = tokio::time::Instant::now() + worker.time(1.0, longest);
