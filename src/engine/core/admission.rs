@@ -1,15 +1,17 @@
 //! Decides whether a request may run now, regardless of its command.
 //!
-//! The retry table doesn't store these refusals, so the caller may repeat the request with the same
-//! sequence number. A retry of a request that already ran gets its original reply instead of such a
-//! refusal. Otherwise the caller would conclude that the request never ran.
+//! The retry table doesn't store the refusals from this module, so the caller may repeat a refused
+//! request with the same sequence number. If a request has already run, its retry is never refused
+//! here, but gets the original reply. A refusal would make the caller conclude that the request
+//! never ran.
 
 use crate::command::{Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
 use crate::refusal::Refusal;
 use crate::state::State;
 
 impl State {
-    /// Checks the request's feature level, and that the caller may act for its sessions.
+    /// Checks that the cluster's feature level is high enough for the request, and that the caller
+    /// may act for the sessions that the request names.
     pub(crate) fn admit_caller(&self, request: &Request) -> Result<(), Refusal> {
         let (needed, level) = (request.level(), self.level);
         if needed > level {
@@ -26,7 +28,8 @@ impl State {
         Ok(())
     }
 
-    /// Checks that an attached session's writes come over its connection, and in order.
+    /// Checks that an attached session's writes arrive in order, over the connection that the
+    /// session is attached to.
     fn admit_connection(&self, request: &Request) -> Result<(), Refusal> {
         let elsewhere = |id: &SessionId| {
             let session = self.sessions.get(*id).filter(|session| session.kind == SessionKind::Attached);
@@ -64,8 +67,9 @@ impl State {
     }
 }
 
-/// Finds the first matching session among those that a request acts for. Renewals are skipped,
-/// because a member batches the renewals of all its connections into one request.
+/// Returns the first session that the request acts for and that satisfies `matches`. Ignores the
+/// sessions in a renewal, because a member batches the renewals from all its connections into one
+/// request.
 pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> bool) -> Option<SessionId> {
     let own = request.id.map(|id| id.session).filter(matches);
     own.or_else(|| match &request.command {

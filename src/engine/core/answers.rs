@@ -1,4 +1,4 @@
-//! Implements the queries of [`crate::query`], except for ranges, which have their own module.
+//! Implements the queries in [`crate::query`]. Range reads have their own module.
 
 use std::ops::Bound;
 

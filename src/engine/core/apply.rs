@@ -36,8 +36,8 @@ impl Step<'_> {
         self.outcome.replies.push(reply);
     }
 
-    /// Runs a request that has a sequence number. If it is a retry, returns the original reply
-    /// instead.
+    /// Runs a request that has a sequence number. If the request is a retry, returns the original
+    /// reply instead of running the request again.
     fn run_once(&mut self, id: RequestId, request: &Request) -> Result<Reply, Refusal> {
         let hash = hash::command(&request.command);
         let session = self.state.sessions.alive(id.session, self.state.clock_ms)?;
@@ -67,7 +67,7 @@ impl Step<'_> {
         result
     }
 
-    /// Runs a request that has no number, and so can't be recognised as a retry.
+    /// Runs a request without a sequence number. Retries of such a request can't be recognised.
     fn run_unnumbered(&mut self, request: &Request) -> Result<Reply, Refusal> {
         self.state.admit(request)?;
         self.command(request)
@@ -95,7 +95,7 @@ impl Step<'_> {
         }
     }
 
-    /// Raises the level. Does nothing if the state is already at or above it.
+    /// Raises the feature level. Does nothing if the state's level is already `level` or higher.
     fn raise_level(&mut self, level: u32) -> Reply {
         if level > self.state.level {
             #[cfg(madsim)]
@@ -112,7 +112,8 @@ impl Step<'_> {
         Reply::LevelRaised { level: self.state.level }
     }
 
-    /// Sets the cluster's instance id unless it already has one, and raises the level accordingly.
+    /// Sets the cluster's instance id unless the cluster already has an id. Also raises the feature
+    /// level to `LEVEL_INSTANCE`.
     fn set_instance(&mut self, instance: u64) -> Reply {
         if self.state.instance == 0 {
             self.state.instance = instance;

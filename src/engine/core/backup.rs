@@ -1,17 +1,21 @@
 //! Turns the state in a backup into the first state of a new cluster.
 //!
 //! The old cluster kept running after the backup, and issued tokens and revisions that the backup
-//! doesn't contain. The new cluster must not repeat them. So:
+//! doesn't contain. The new cluster must not issue those numbers again. A restore therefore makes
+//! these changes:
 //!
-//! - *The revision jumps ahead*, further than the old cluster can have advanced.
-//! - *The instance id is cleared*, so that the new cluster draws its own.
-//! - *History up to the new revision is compacted*, so a watcher of an old revision gets an error
-//!   rather than a silent gap. Keys keep their revisions and expiry times, and claims their tokens.
-//! - *Waiting claims are removed.* Granted later, they would have smaller tokens than some that the
-//!   old cluster granted. Their clients claim again, and get greater ones.
-//! - *Attached sessions end*, for the same reason: their nodes may wait in the queues of recipes.
-//! - *Other sessions get their whole TTL*, since their clients couldn't renew them without a
-//!   cluster. An expired one stays expired.
+//! - *The revision jumps ahead*, beyond any revision that the old cluster can have reached.
+//! - *The instance id is cleared*, so that the new cluster generates a new id.
+//! - *History is compacted up to the new revision*, so a watch from an old revision fails instead
+//!   of silently missing events. Keys keep their revisions and expiry times. Claims keep their
+//!   tokens.
+//! - *Waiting claims are removed.* If such a claim were granted later, its token could be smaller
+//!   than a token that the old cluster has granted. The clients claim again, and get greater
+//!   tokens.
+//! - *Attached sessions end*, for the same reason: their ephemeral nodes may be waiters in a
+//!   ZooKeeper lock or election.
+//! - *Other sessions get their full TTL again*, since clients couldn't renew sessions while the
+//!   cluster was down. An expired session stays expired.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -28,14 +32,14 @@ use crate::step::Step;
 use crate::tree::command::Lifetime;
 use crate::tree::path::ROOT_KEY;
 
-/// The highest revision at which a restored cluster may start. It leaves 2^32 revisions below
-/// [`REVISION_MAX`].
+/// The highest revision at which a restored cluster may start. This leaves room for 2^32 more
+/// revisions before [`REVISION_MAX`] is reached.
 const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 
 /// The reason why a revision jump is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJump {
-    /// The jump is 0, which would issue revisions, and thus tokens, a second time.
+    /// The jump is 0, so the new cluster would reissue the old cluster's revisions and tokens.
     #[error("the revision must jump by 1 at least")]
     Zero,
     /// The jump would leave too few revisions for later writes.
@@ -49,9 +53,11 @@ pub enum BadJump {
 }
 
 impl State {
-    /// Returns the oldest [level](crate::levels) that can hold this state's contents. It is at
-    /// least 2, because level 1 has the same file format. A backup names this level, so that older
-    /// versions can read it. A restored cluster raises its level again.
+    /// Returns the lowest [level](crate::levels) that can represent this state's contents. A backup
+    /// records this level, so that older releases can read the backup. The restored cluster raises
+    /// its level again.
+    ///
+    /// The level isn't lowered below 2, because levels 1 and 2 have the same file format.
     pub fn backup_level(&self) -> u32 {
         // The backup needs level 4 if a node has something that level 3 can't handle: a
         // `ContainerMs` lifetime, a longer key or larger data. Plain leaf nodes have no record, so
@@ -70,7 +76,7 @@ impl State {
         self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_ETCD })
     }
 
-    /// Returns a new cluster's first state, with a revision `jump` above this backup's.
+    /// Returns a new cluster's first state, whose revision is the backup's revision plus `jump`.
     ///
     /// # Errors
     /// See [`BadJump`].
@@ -94,7 +100,8 @@ impl State {
         for id in ids {
             self.sessions.renew(id, self.clock_ms);
         }
-        // Change the hash, so that members can't mistake this state for the backup's.
+        // Change the hash, so that members can't mistake the restored state for the state in the
+        // backup.
         self.hash = Digest::default().bytes(b"restored from backup").number(newest).chain(self.hash);
         Ok(self)
     }
@@ -111,7 +118,7 @@ impl State {
         for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {
             step.delete_or_release(&mut draft, key, &mut queues);
         }
-        // No waiters are left, so this grants nothing. It only removes empty queues.
+        // No waiters are left, so `settle` grants nothing here. It only removes empty queues.
         queues.iter().for_each(|name| step.settle(name));
         step.commit(draft);
         attached().for_each(|(id, _)| self.sessions.remove(id));

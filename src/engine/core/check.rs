@@ -8,8 +8,8 @@ use crate::limits::{self, KEY_BYTES_MAX, NAME_BYTES_MAX, RANGE_ENTRIES_MAX};
 use crate::query::{Filter, Range, Select, Sort};
 use crate::refusal::Refusal;
 
-/// The number of digits that a sequential put appends: enough for any 64-bit number, so that keys
-/// sort as numbers do.
+/// The number of digits that a sequential put appends to its key. Every 64-bit number fits, so the
+/// zero-padded keys sort in numeric order.
 pub(crate) const SEQUENTIAL_DIGITS: usize = 20;
 
 impl Range {
@@ -66,8 +66,8 @@ pub(crate) fn check_session(id: SessionId) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Validates a lock or election name. People read names, and claim keys begin with them, so they
-/// must be printable and unambiguous.
+/// Validates a lock or election name. A name must be printable because people read it, and
+/// unambiguous because it is the prefix of its claims' keys.
 pub(crate) fn check_name(name: &[u8], level: u32) -> Result<(), Refusal> {
     let refuse = |why: &str| Err(Refusal::InvalidName(why.to_owned()));
     check_limit("name bytes", name.len(), NAME_BYTES_MAX)?;
@@ -105,7 +105,7 @@ pub(crate) fn span_bytes(span: &Span) -> usize {
     }
 }
 
-/// Builds the refusal for a key that two operations write.
+/// Builds the refusal for a transaction in which two operations write the same key.
 pub(crate) fn duplicate(key: &Bytes) -> Refusal {
     Refusal::DuplicateKey(String::from_utf8_lossy(key).into_owned())
 }

@@ -10,8 +10,8 @@ use crate::refusal::Refusal;
 use crate::transaction::check_txn;
 
 impl Command {
-    /// Validates sizes, counts, ranges and names, without reading the state. `apply` repeats the
-    /// check at the state's [level](crate::levels), on which some limits depend.
+    /// Validates sizes, counts, ranges and names, without reading the state. Some limits depend on
+    /// the [level](crate::levels), so `apply` repeats the check at the state's level.
     ///
     /// # Errors
     /// The [`Refusal`] that `apply` would return at this level.

@@ -11,7 +11,7 @@ pub(crate) fn split_claim_key(key: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((&key[..slash], &key[slash + 1..])).filter(|(_, own)| !own.is_empty())
 }
 
-/// Returns `name` if the interval is exactly the prefix `<name>/`.
+/// If the interval covers exactly the keys that begin with `<name>/`, returns that name.
 pub(crate) fn name_above(keys: &Interval) -> Option<&[u8]> {
     let name = keys.start.strip_suffix(b"/")?;
     (*keys == below(name)).then_some(name)

@@ -1,11 +1,13 @@
 //! Claims on names: the one primitive behind locks, elections and semaphores.
 //!
-//! A claim is a key `<name>/<session, sixteen hex digits>`, with an optional `-<suffix>`, and a
-//! position in the name's queue. The revision that creates the key is the fencing token. A grant
-//! creates no revision: it follows from earlier revisions.
+//! A claim consists of a key and a position in the name's queue. The key is `<name>/<session>`,
+//! with the session id as sixteen hex digits, and an optional `-<suffix>`. The revision that
+//! creates the key is the fencing token. Granting a claim creates no revision, because earlier
+//! revisions already determine the owners.
 //!
-//! A put can create a claim too, which is how clients of other protocols take locks. They choose
-//! the part after the last slash themselves. A key is never a claim just because of its name.
+//! A put can create a claim too, which is how clients of other protocols take locks. Such a client
+//! chooses the part of the key after the last slash. A key that merely looks like a claim's key
+//! isn't a claim.
 
 use bytes::Bytes;
 
@@ -24,7 +26,7 @@ use crate::step::Step;
 /// The lowest session id that has sixteen hex digits without leading zeros.
 const FULL_LENGTH: u64 = 1 << 60;
 
-/// Tags for the running hash, in addition to those of [`Step`] itself.
+/// Tags that identify this module's effects in the running hash. [`Step`] defines further tags.
 mod tag {
     pub const JOIN: u8 = 30;
     pub const ATTEMPT: u8 = 31;
@@ -61,9 +63,9 @@ impl Step<'_> {
             let (in_front, queued) = queue.iter().next().unwrap_or((token, queued));
             return Err(Refusal::LockHeld { owner: queued.session, token: in_front });
         }
-        // Record only a newer attempt number. If a delayed request could restore its older number,
-        // withdrawing that attempt would remove a claim that the client has since requested through
-        // another member.
+        // Store the attempt number only if it is newer or random. Otherwise a delayed request could
+        // restore its old number, and the withdrawal of that old attempt would remove a claim that
+        // the client has since requested again through another member.
         if claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN {
             self.state.queues.set_attempt(&claim.name, token, claim.attempt);
             self.digest.tag(tag::ATTEMPT).number(token).number(claim.attempt);
@@ -116,8 +118,8 @@ impl Step<'_> {
         self.digest.tag(tag::JOIN).number(token).mode(queued.mode).number(queued.attempt);
         let state = &mut *self.state;
         if state.queues.get(name).is_none() {
-            // Check whether any other key exists under the name. The scan also finds the new
-            // claim's own key, so look at two keys.
+            // Check whether any other key begins with `<name>/`. The scan also finds the new
+            // claim's own key, so take two keys from it.
             let is_mixed = state.keyspace.scan(&below(name)).take(2).any(|version| version.key() != &queued.key[..]);
             state.queues.join(name, token, queued);
             state.queues.set_mixed(name, is_mixed);
@@ -126,8 +128,8 @@ impl Step<'_> {
         }
     }
 
-    /// Turns a key that was just put into a claim. Returns its queue's name, on which the caller
-    /// must then call `settle`.
+    /// Turns a key that was just put into a claim, and returns the queue's name. The caller must
+    /// then call `settle` for that queue.
     pub fn join_by_put(&mut self, key: &Bytes, session: SessionId, token: Token) -> Option<Bytes> {
         let (name, _) = split_claim_key(key)?;
         let name = key.slice(..name.len());
@@ -238,13 +240,13 @@ impl State {
         self.queues.get(name)?.get(token)
     }
 
-    /// Whether this token currently owns the name.
+    /// Whether the claim with this token currently owns the named lock.
     pub(crate) fn is_owner(&self, name: &[u8], token: Token) -> bool {
         self.queues.get(name).is_some_and(|queue| queue.is_owner(token))
     }
 
-    /// Returns the key of a session's claim on a name, whether or not the claim exists yet. etcd
-    /// clients omit the leading zeros of a lease id, so claims of leases do too.
+    /// Returns the key of a session's claim on a name, whether or not the claim exists yet. If the
+    /// session is an etcd lease, the key omits the session id's leading zeros, as etcd clients do.
     fn own_claim_key(&self, name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
         let key = claim_key(name, session, suffix);
         if session.0 >= FULL_LENGTH || !suffix.is_empty() {

@@ -15,27 +15,27 @@ pub use crate::selection::Span;
 /// One log entry: a timestamp, and requests that are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Entry {
-    /// The leader's reading of the state's logical clock, in milliseconds. Applying the entry
-    /// advances the clock to this value, but never moves it back.
+    /// The state's logical clock as the leader read it, in milliseconds. Applying the entry
+    /// advances the clock to this value, but never moves the clock back.
     pub clock_ms: u64,
     /// The leader's wall clock in milliseconds since 1970. For display only; no decision depends on
     /// it.
     pub wall_ms: u64,
-    /// The requests, in order. An entry without any is a tick, which only advances the clock and
-    /// expires sessions and keys.
+    /// The requests, in order. An entry without requests is a tick: it only advances the clock,
+    /// which may cause sessions and keys to expire.
     pub requests: Vec<Request>,
 }
 
-/// A command, with its caller and the id that identifies retries.
+/// A command, together with its caller and the id by which retries are recognised.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Set if the client wants the command applied at most once, however often it retries.
+    /// Present if the command must be applied at most once, no matter how often the client retries.
     pub id: Option<RequestId>,
-    /// The request's connection, if its session is [attached](SessionKind::Attached) to one;
-    /// otherwise 0. An attached session's writes are numbered and run in order: the state refuses a
-    /// write whose predecessor didn't run.
+    /// The id of the connection that sent the request, if the session is
+    /// [attached](SessionKind::Attached); otherwise 0. An attached session's writes are numbered
+    /// and run in order: a write is refused if the previous write didn't run.
     pub connection: u64,
-    /// The caller, if one was identified. Requests that members make themselves have no caller.
+    /// The caller, if identified. A request that a member makes on its own behalf has no caller.
     pub by: Option<Caller>,
     /// The command to run.
     pub command: Command,
@@ -59,7 +59,7 @@ pub struct RequestId {
 /// Everything that can change the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Check comparisons, then run one of two lists of operations. A plain put or delete is a
+    /// Evaluate comparisons, then run one of two lists of operations. A plain put or delete is a
     /// transaction with one operation.
     Txn(Txn),
     /// Change nodes of the [tree](crate::tree).
@@ -69,21 +69,23 @@ pub enum Command {
         /// The revision to compact to, from 1 to the newest revision.
         revision: Revision,
     },
-    /// Open a session. A retry, with the id and parameters of a live session, returns that session.
+    /// Open a session. If a live session has the same id and parameters, the command is a retry and
+    /// returns that session.
     OpenSession(OpenSession),
-    /// Move the deadlines of these sessions to the clock plus their TTL.
+    /// Renew these sessions: each deadline becomes the current clock plus the session's TTL.
     RenewSessions {
-        /// The sessions to renew. The reply marks unknown and expired ones as not alive.
+        /// The sessions to renew. The reply reports unknown and expired sessions as not alive.
         ids: Vec<SessionId>,
     },
-    /// Hand an [attached](SessionKind::Attached) session over to another connection, and renew it.
+    /// Move an [attached](SessionKind::Attached) session to another connection, and renew the
+    /// session.
     AttachSession {
         /// The session.
         id: SessionId,
         /// The hash of the session's password.
         password: Bytes,
-        /// The new connection's id, which the member that accepted it chooses at random. Requests
-        /// over an older connection are refused from now on.
+        /// The new connection's id, chosen at random by the member that accepted the connection.
+        /// The session's requests over older connections are refused from now on.
         connection: u64,
     },
     /// End a session, and delete its keys and claims in one revision.
@@ -91,18 +93,18 @@ pub enum Command {
         /// The session.
         id: SessionId,
     },
-    /// Join a queue, or return the session's existing claim in it.
+    /// Add a claim to a queue. If the session already has this claim, return the existing claim.
     Claim(Claim),
     /// Remove a session's claim from a lock's queue.
     Release {
         /// Name of the queue.
         name: Bytes,
-        /// The requesting session, which must be the claim's.
+        /// The requesting session, which must be the session that made the claim.
         session: SessionId,
         /// Selects which of the session's claims to release.
         which: Which,
     },
-    /// Remove a claim, regardless of its session.
+    /// Remove a claim, regardless of which session made it.
     ForceRelease {
         /// Name of the queue.
         name: Bytes,
@@ -111,30 +113,33 @@ pub enum Command {
         /// The operator's reason, for the lock's history. May be empty.
         reason: String,
     },
-    /// Set a semaphore's number of permits, overriding the number in its claims. The setting
-    /// persists even without claims. If the number shrinks, excess owners stay until they leave.
+    /// Set a semaphore's number of permits, overriding the number that its claims specify. The
+    /// setting persists even while the semaphore has no claims. Lowering the number evicts no
+    /// owner.
     SetPermits {
         /// Name of the queue.
         name: Bytes,
-        /// The number of permits, from 1 to 1048576. 0 removes the setting, so that the claims
-        /// decide again; that is refused while the queue has semaphore claims.
+        /// The number of permits, from 1 to 1048576, or 0 to remove the setting so that the claims
+        /// specify the number again. Removing the setting is refused while the queue has semaphore
+        /// claims.
         permits: u32,
     },
     /// Change the value of an owner's claim.
     Proclaim {
         /// Name of the queue.
         name: Bytes,
-        /// The requesting session, which must be the claim's.
+        /// The requesting session, which must be the session that made the claim.
         session: SessionId,
         /// The claim's token. The claim must own the lock.
         token: Token,
         /// The new value.
         value: Bytes,
     },
-    /// Advance the revision without changing a key: by one, or to a given number, for example so
-    /// that future revisions exceed another cluster's.
+    /// Advance the revision without changing a key, either by one or to a given number. For
+    /// example, this can make future revisions exceed those of another cluster.
     AdvanceRevision {
-        /// The new revision; 0 for the next one. Does nothing if the state has already reached it.
+        /// The target revision, or 0 to advance by one. The command does nothing if the state has
+        /// already reached the target.
         to: Revision,
     },
     /// Change users, roles or rules.
@@ -144,8 +149,8 @@ pub enum Command {
         /// A level that every member supports.
         level: u32,
     },
-    /// Raise the level to [`LEVEL_INSTANCE`](crate::levels::LEVEL_INSTANCE), and give the cluster
-    /// its instance id unless it has one. Clients never send this command.
+    /// Raise the level to [`LEVEL_INSTANCE`](crate::levels::LEVEL_INSTANCE), and set the cluster's
+    /// instance id unless that id is already set. Clients never send this command.
     SetInstance {
         /// A random number from the leader, never 0.
         instance: u64,
@@ -155,9 +160,9 @@ pub enum Command {
 /// A session to open.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenSession {
-    /// The session's id, which the proposer draws at random.
+    /// The session's id, which the proposer chooses at random.
     pub id: SessionId,
-    /// The session's TTL. [`crate::limits`] has its range.
+    /// The session's TTL. See [`crate::limits`] for the allowed range.
     pub ttl_ms: u64,
     /// A description of the client, for display.
     pub owner: String,
@@ -167,7 +172,7 @@ pub struct OpenSession {
     pub kind: SessionKind,
     /// The password's hash, for an [attached](SessionKind::Attached) session.
     pub password: Bytes,
-    /// For an attached session, the connection that opens it; otherwise 0.
+    /// For an attached session, the id of the connection that opens the session; otherwise 0.
     pub connection: u64,
 }
 
@@ -179,34 +184,37 @@ impl OpenSession {
     }
 }
 
-/// Determines which callers may act for a session. Its id grants no rights, since every reader can
-/// see it.
+/// Determines which callers may act for a session. Knowing a session's id grants no rights, since
+/// every reader can see the id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SessionKind {
-    /// Only the principal that opened the session, or an admin, may act for it. If the session has
-    /// no principal, any caller may.
+    /// Only an admin or the principal that opened the session may act for it. If the session has no
+    /// principal, any caller may act for it.
     #[default]
     Own,
-    /// Any caller that may write all keys bound to the session may act for it.
+    /// A caller may act for the session if the caller has write permission on all of the session's
+    /// keys.
     Lease,
-    /// Only the connection that last attached with the session's password may act for it.
+    /// Only one connection may act for the session: the last connection that attached with the
+    /// session's password.
     Attached,
 }
 
-/// Selects the claim of a session that a release removes.
+/// Selects which of a session's claims a release removes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Which {
     /// The claim with this token.
     Token(Token),
     /// The claim with this suffix, whatever its token.
     Suffix(Bytes),
-    /// The claim with this suffix, only if this attempt was the last to request it. Members use it
-    /// to withdraw an abandoned wait.
+    /// The claim with this suffix, but only if `attempt` is the claim's latest attempt number. A
+    /// member uses this variant to withdraw the claim of a client that has stopped waiting.
     ///
-    /// A client whose connection breaks asks another member for the same claim, to keep its
-    /// position. The first member may notice the break seconds later, and must not withdraw a claim
-    /// that the client now waits for elsewhere, or already holds. If the withdrawal enters the log
-    /// first, the client's next claim goes to the end of the queue: unfair, but safe.
+    /// When a client's connection breaks, the client requests the same claim through another
+    /// member, and so keeps its position in the queue. The first member may notice the break
+    /// seconds later. It must not then withdraw the claim, which the client is still waiting for or
+    /// already holds. If the withdrawal enters the log before the new request, the client moves to
+    /// the end of the queue, which is unfair but safe.
     Attempt {
         /// The claim's suffix.
         suffix: Bytes,
@@ -215,7 +223,8 @@ pub enum Which {
     },
 }
 
-/// Attempt numbers from this one up are random, for clients that don't number their attempts.
+/// Attempt numbers at or above this value are chosen at random, on behalf of clients that don't
+/// number their attempts.
 pub const ATTEMPT_DRAWN: u64 = 1 << 63;
 
 /// A claim on a name.
@@ -225,15 +234,16 @@ pub struct Claim {
     pub name: Bytes,
     /// The claim's session. The claim ends when the session does.
     pub session: SessionId,
-    /// Distinguishes several claims of one session on one name. Usually empty.
+    /// Distinguishes between claims that the same session makes on the same name. Usually empty.
     pub suffix: Bytes,
     /// How the claim shares the lock with other claims.
     pub mode: Mode,
     /// A value that readers see with the claim.
     pub value: Bytes,
-    /// Numbers the client's attempts to make this claim. If the claim already exists, a greater
-    /// number replaces the stored one, and a smaller one is ignored as coming from a delayed
-    /// request. Numbers from [`ATTEMPT_DRAWN`] up are random, and always replace the stored one.
+    /// The number of the client's attempt to make this claim. If the claim already exists, a
+    /// greater number replaces the stored number, and a smaller number is ignored because it comes
+    /// from a delayed request. Numbers at or above [`ATTEMPT_DRAWN`] are random, and always replace
+    /// the stored number.
     pub attempt: u64,
     /// If the lock isn't free, refuse with [`crate::Refusal::LockHeld`] instead of joining the
     /// queue.
@@ -247,8 +257,9 @@ pub enum Mode {
     Exclusive,
     /// Any number of shared claims may own the lock together.
     Shared,
-    /// Up to this many owners, 1 to 1048576. All claims of a queue must name the same number,
-    /// unless one was [set](Command::SetPermits) for the queue.
+    /// The lock may have up to this many owners, from 1 to 1048576. All claims in a queue must
+    /// specify the same number, unless the queue's permits were [set
+    /// explicitly](Command::SetPermits).
     Semaphore(u32),
 }
 
@@ -274,18 +285,20 @@ impl Txn {
     }
 }
 
-/// A comparison. All comparisons of a transaction, including nested ones, see the state before any
-/// write.
+/// A comparison. All comparisons in a transaction and in its nested transactions see the state as
+/// it was before the transaction wrote anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Compare {
-    /// The keys to compare; each must satisfy the comparison. If the span has no keys, an absent
-    /// key is compared. For [`Target::Holds`], the queue's name as a single key.
+    /// The keys to compare. Every key must satisfy the comparison. If no key exists in the span,
+    /// the comparison is evaluated as for an absent key. For [`Target::Holds`], the span is a
+    /// single key: the queue's name.
     pub span: Span,
     /// The operator. Ignored by [`Target::Holds`].
     pub relation: Relation,
     /// The field to compare, and the operand.
     pub target: Target,
-    /// If true, every comparison of an absent key's value fails. If false, `NotEqual` holds for it.
+    /// Decides how an absent key's value compares. If true, the comparison always fails. If false,
+    /// the comparison holds only for `NotEqual`.
     pub value_required: bool,
 }
 
@@ -309,8 +322,8 @@ pub enum Relation {
     Greater,
 }
 
-/// The field to compare, with the operand. For an absent key, all numeric fields are 0, and a
-/// comparison of its value holds only for `NotEqual`.
+/// The field to compare, with the operand. If the key is absent, its numeric fields count as 0, and
+/// a comparison of its value holds only for `NotEqual`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The key's value.
@@ -323,7 +336,7 @@ pub enum Target {
     Version(u64),
     /// The session the key is bound to, 0 for none.
     Session(u64),
-    /// Holds if the claim with this token currently owns the lock.
+    /// The comparison is true if the claim with this token currently owns the lock.
     Holds(Token),
     /// The key's expiry time by the state's clock, in milliseconds; 0 for none.
     End(u64),
@@ -338,11 +351,12 @@ pub enum Op {
     Put(Put),
     /// Delete keys.
     Delete(Delete),
-    /// Read keys, including the writes of earlier operations. `revision` must be 0.
+    /// Read keys. The read sees the writes of the transaction's earlier operations. The range's
+    /// `revision` must be 0.
     Range(Range),
     /// Run a nested transaction.
     Txn(Txn),
-    /// Set or clear a key's expiry time, without a revision or an event.
+    /// Set or clear a key's expiry time. This creates neither a revision nor an event.
     End(SetEnd),
 }
 
@@ -371,24 +385,24 @@ pub enum PutEnd {
 /// Writes one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Put {
-    /// The key, or the prefix of a sequential one.
+    /// The key. If `sequential` is true, the prefix to which the counter is appended.
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
     /// Bind the key to this session.
     pub session: Option<SessionId>,
-    /// Append a counter to the key, as twenty decimal digits. The counter never goes back.
+    /// Append a counter to the key, as twenty decimal digits. The counter never decreases.
     pub sequential: bool,
     /// Return the previous version in the reply.
     pub prev: bool,
-    /// The key must exist, and keeps its value; `value` must be empty.
+    /// Keep the key's current value. The key must exist, and `value` must be empty.
     pub keep_value: bool,
-    /// The key must exist, and keeps its session; `session` must be absent.
+    /// Keep the key's current session. The key must exist, and `session` must be `None`.
     pub keep_session: bool,
     /// Whether the put may change or create a claim.
     pub claim: PutClaim,
-    /// Recreate the key, as if it had just been deleted: its create revision is the put's, and its
-    /// version is 1.
+    /// Recreate the key as if it had just been deleted: the put's revision becomes the key's create
+    /// revision, and the key's version restarts at 1.
     pub anew: bool,
     /// When the key expires.
     pub end: PutEnd,
@@ -397,14 +411,14 @@ pub struct Put {
 /// How a put treats claims.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PutClaim {
-    /// Refuses to overwrite a claim: claims change through locks and elections.
+    /// Refuses to overwrite a claim. Only lock and election commands may change the claim.
     #[default]
     Refuse,
-    /// Allows changing a claim's value, whether it owns or waits, if the claim is bound to the
-    /// put's session.
+    /// Allows changing the value of a claim, granted or waiting, that is bound to the put's
+    /// session.
     Change,
-    /// Like `Change`, but an absent key becomes an exclusive claim of the put's session. The part
-    /// of the key before its last slash names the queue.
+    /// Like `Change`, but if the key is absent, the put creates it as an exclusive claim for the
+    /// put's session. The queue's name is the part of the key before the last slash.
     Join,
 }
 
@@ -433,8 +447,8 @@ pub struct Delete {
     pub span: Span,
     /// Return the deleted versions in the reply.
     pub prev: bool,
-    /// Whether to release the claims among the keys. If false, a claim among them causes the
-    /// deletion to be refused.
+    /// Decides what happens if some of the keys are claims. If true, those claims are released. If
+    /// false, the deletion is refused.
     pub release_claims: bool,
 }
 

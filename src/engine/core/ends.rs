@@ -1,9 +1,10 @@
-//! The times at which keys expire ("ends"), by the state's clock.
+//! The expiry times of keys, by the state's clock. The code calls an expiry time an "end".
 //!
 //! Invariants:
 //!
-//! - Each end is in both indexes: by key and by time.
-//! - Only a live key without a session has an end. An expired key lives until an entry deletes it.
+//! - Each expiry time is in both indexes, `by_key` and `by_time`.
+//! - Only a live key without a session can have an expiry time. An expired key stays live until a
+//!   log entry deletes it.
 
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
@@ -39,7 +40,7 @@ impl Ends {
         self.by_key.iter().map(|(key, end_ms)| (key, *end_ms))
     }
 
-    /// Sets or clears a key's expiry time, and returns the previous one.
+    /// Sets or clears a key's expiry time, and returns the previous expiry time.
     pub fn set(&mut self, key: &[u8], end_ms: Option<u64>) -> Option<u64> {
         let bytes = (END_BYTES + key.len()) as u64;
         let before = self.by_key.remove_with_key(key).map(|(key, before_ms)| {

@@ -1,4 +1,5 @@
-//! Splits a state into keys and the rest, for file formats that store keys in their own way.
+//! Exports a state's keys separately from the rest of the state, for file formats that have their
+//! own encoding for keys.
 
 use bytes::Bytes;
 
@@ -8,8 +9,8 @@ use crate::snapshot::Claim;
 use crate::state::State;
 use crate::version::KeyVersion;
 
-/// All live keys, ordered by mod revision and then by key. Shares their memory with the state, and
-/// adds 16 bytes per key.
+/// All live keys, ordered by mod revision and then by key. The list shares the keys' memory with
+/// the state, so it needs only 16 more bytes per key.
 #[derive(Clone, Debug)]
 pub struct KeysByRevision(Vec<PackedVersion>);
 
@@ -30,8 +31,8 @@ impl State {
 }
 
 impl Claim {
-    /// Returns the claim's key: the key in the record if it has one, or else the default built from
-    /// name, session and suffix.
+    /// Returns the claim's key. If the record stores no key, builds the default key from the name,
+    /// session and suffix.
     pub fn own_key(&self) -> Bytes {
         if self.key.is_empty() { claim_key(&self.name, self.session, &self.suffix) } else { self.key.clone() }
     }
@@ -53,7 +54,7 @@ impl KeysByRevision {
         self.0.get(index).map(PackedVersion::fields)
     }
 
-    /// Returns a key's position among the keys of its revision.
+    /// Returns the position of the key at `index` among the keys that have the same mod revision.
     pub fn place_in_revision(&self, index: usize) -> usize {
         let Some(revision) = self.0.get(index).map(PackedVersion::mod_revision) else { return 0 };
         let is_alike = |before: &usize| self.0[*before].mod_revision() == revision;

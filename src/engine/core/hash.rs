@@ -12,7 +12,7 @@ use crate::command::{
 };
 use crate::query::{Filter, Range, Select, Sort};
 
-/// Longer byte strings are replaced by their hash, so that an entry's digest stays small.
+/// A byte string longer than this is replaced by its hash, so that an entry's digest stays small.
 const INLINE_BYTES_MAX: usize = 64;
 
 /// Collects the canonical encoding of the data to hash.
@@ -57,9 +57,10 @@ impl Digest {
         }
     }
 
-    /// Adds a marker before fields that older versions lacked. Add the marker and the fields only
-    /// if the fields differ from their defaults, so that a request has the same hash before and
-    /// after an upgrade. The marker can't be confused with a length or a tag.
+    /// Adds a marker that precedes fields which older releases didn't have. Callers must add the
+    /// marker and those fields only if the fields differ from their defaults, so that a request has
+    /// the same hash before and after an upgrade. The marker can't be confused with a length or a
+    /// tag.
     pub fn more(&mut self) -> &mut Self {
         self.number(u64::MAX)
     }
@@ -109,7 +110,8 @@ impl Digest {
     }
 }
 
-/// Hashes a command, to distinguish a retry from another request with the same sequence number.
+/// Hashes a command. The hash distinguishes a retry from a different request that reuses the
+/// sequence number.
 pub(crate) fn command(command: &Command) -> u64 {
     let mut digest = Digest::default();
     feed_command(&mut digest, command);

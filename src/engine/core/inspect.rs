@@ -1,5 +1,5 @@
 //! Borrowed views of a state, for searches that visit every lock, session or key. Unlike queries,
-//! they copy nothing.
+//! these views copy nothing.
 
 use std::ops::Bound;
 
@@ -69,7 +69,7 @@ impl State {
         self.keyspace.get(key).map(PackedVersion::fields)
     }
 
-    /// Iterates over the keys of the nodes whose ACL isn't open, with that ACL.
+    /// Iterates over the nodes whose ACL restricts access, and yields each node's key and ACL.
     pub fn node_acls(&self) -> impl Iterator<Item = (&Bytes, &Acl)> {
         self.nodes.iter().map(|(key, node)| (key, &node.record.acl)).filter(|(_, acl)| !acl.is_open())
     }

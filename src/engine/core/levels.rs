@@ -1,15 +1,14 @@
-//! Feature levels: the commands and records that all members of the cluster support.
+//! Feature levels, which say which commands and records all members of the cluster support.
 //!
-//! Members of two versions run side by side during an upgrade, and a new command must not enter the
-//! log while an old member would apply it. So the state has a level, which the leader raises once
-//! every member supports more. It never falls. See `docs/decisions/feature-level.md`.
+//! During an upgrade, members of two releases run side by side. A new command must not enter the
+//! log while an old member might have to apply it. So the state has a level, which the leader
+//! raises once every member supports a higher level. The level never decreases. See
+//! `docs/decisions/feature-level.md`.
 //!
-//! | level | adds |
-//! |---|---|
-//! | 1 | the level itself |
-//! | 2 | nested transactions, attached sessions, users and roles |
-//! | 3 | the tree of nodes, keys that expire |
-//! | 4 | the instance id; the tree's superuser and larger limits |
+//! - Level 1 introduces feature levels.
+//! - Level 2 adds nested transactions, attached sessions, users and roles.
+//! - Level 3 adds the tree of nodes, and keys that expire.
+//! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
 
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
@@ -21,7 +20,8 @@ use crate::tree::command::{Lifetime, Tree, TreeOp};
 /// The newest level that this version understands.
 pub const LEVEL_NEWEST: u32 = 4;
 
-/// The level of nested transactions, claims by transaction, attached sessions, users and roles.
+/// The level that adds nested transactions, claims created by a put, attached sessions, users and
+/// roles.
 pub const LEVEL_ETCD: u32 = 2;
 
 /// The name of [`LEVEL_ETCD`] in earlier releases.
@@ -34,12 +34,13 @@ pub const LEVEL_TREE: u32 = 3;
 /// The level that adds the cluster's instance id.
 pub const LEVEL_INSTANCE: u32 = 4;
 
-/// The level of the tree's superuser and larger limits, and of ending a session over several
-/// entries.
+/// The level that adds a superuser and larger limits to the tree, and that lets the deletion of a
+/// session's keys span several entries.
 pub const LEVEL_LARGE_TREE: u32 = 4;
 
-/// Returns the format number of snapshots and data directories at a level. An older version that
-/// sees it asks for an upgrade, instead of reporting unknown records as damage.
+/// Returns the format number of snapshots and data directories at a level. An older release that
+/// finds a higher format number asks for an upgrade, instead of reporting unknown records as
+/// damage.
 pub const fn file_format(level: u32) -> u32 {
     match level {
         ..LEVEL_TREE => 1,
@@ -49,8 +50,8 @@ pub const fn file_format(level: u32) -> u32 {
 }
 
 impl Request {
-    /// Returns the lowest feature level at which this request may be proposed. Members that only
-    /// support a lower level can't decode it.
+    /// Returns the lowest feature level at which this request may be proposed. Members that support
+    /// only a lower level can't decode the request.
     pub fn level(&self) -> u32 {
         let level = command_level(&self.command);
         level.max(etcd_level_if(self.by.is_some() || self.connection != 0))
@@ -81,8 +82,8 @@ fn command_level(command: &Command) -> u32 {
         | Command::ForceRelease { .. }
         | Command::Proclaim { .. }
         | Command::RaiseLevel { .. }
-        // `SetInstance` needs no level: an older member decodes it as a raise to a level that it
-        // doesn't support, and reports that.
+        // `SetInstance` needs no minimum level. An older member decodes it as a `RaiseLevel`
+        // command, and reports that it doesn't support the requested level.
         | Command::SetInstance { .. } => 0,
     }
 }

@@ -1,4 +1,4 @@
-//! Commands of sessions and operators: open, renew, close, compact.
+//! Runs the commands that open, renew and close sessions, and operator commands such as compaction.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::retry::Retries;
 use crate::sessions::Session;
 use crate::step::Step;
 
-/// Tags for the running hash, in addition to those of [`Step`] itself.
+/// Tags that identify this module's effects in the running hash. [`Step`] defines further tags.
 mod tag {
     pub const CLOSED: u8 = 72;
     pub const OPEN: u8 = 20;
@@ -25,8 +25,8 @@ mod tag {
 
 impl Step<'_> {
     /// Opens a session. If a live session has this id and the same parameters, the request is a
-    /// retry. A retry renews the session, because the client counts the TTL from when it sent its
-    /// last attempt.
+    /// retry. A retry renews the session, because the client measures the TTL from the time at
+    /// which it sent its last attempt.
     pub fn open_session(&mut self, opened: &OpenSession) -> Result<Reply, Refusal> {
         let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, connection } = *opened;
         let clock_ms = self.state.clock_ms;
@@ -95,8 +95,8 @@ impl Step<'_> {
         Some(ttl_ms)
     }
 
-    /// Closes a session. It also succeeds for a session that has expired but wasn't removed yet,
-    /// since the result is the same for the caller.
+    /// Closes a session. Closing also succeeds if the session has expired but hasn't been removed
+    /// yet, since the result is the same for the caller.
     pub fn close_session(&mut self, id: SessionId) -> Result<Reply, Refusal> {
         if self.state.sessions.get(id).is_none() {
             return Err(Refusal::SessionUnknown(id));
@@ -112,8 +112,8 @@ impl Step<'_> {
         Ok(Reply::SessionClosed { deleted })
     }
 
-    /// Advances the revision. A target that is already reached succeeds too, so that retries are
-    /// harmless.
+    /// Advances the revision. Also succeeds if the state has already reached `to`, so that retries
+    /// are harmless.
     pub fn advance_revision(&mut self, to: Revision) -> Reply {
         let newest = self.state.keyspace.revision;
         let revision = if to == 0 { newest + 1 } else { to.max(newest) };

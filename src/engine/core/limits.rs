@@ -1,54 +1,59 @@
-//! The state machine's limits. They are part of its definition: the same on every replica, and
-//! changed only by a [level](crate::levels). Where a level changed a limit, the constant holds the
-//! old value, and [`at`] returns the value at each level.
+//! The state machine's limits. They must be the same on every replica, so only a new
+//! [level](crate::levels) may change a limit. If a level has changed a limit, the constant here
+//! holds the original value, and [`at`] returns the value for a given level.
 
 use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_NEWEST};
 
-/// Maximum bytes of a key. Keys are paths and names; long ones would make every index deep and
-/// every error unreadable.
+/// Maximum bytes of a key. Keys are paths and names. Very long keys would make the indexes deep and
+/// error messages unreadable.
 pub const KEY_BYTES_MAX: usize = 4096;
-/// Maximum bytes of a value. Values are configuration and pointers, not blobs: an entry must be
-/// replicated and synced well within an election timeout.
+/// Maximum bytes of a value. Values are meant for configuration and references, not for blobs,
+/// because a log entry must be replicated and synced well within an election timeout.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of comparisons in a transaction, and of operations in each branch. Bounds the
 /// time of one `apply`.
 pub const TXN_OPS_MAX: usize = 128;
-/// Maximum total of comparisons and operations, including nested transactions, each of which may
-/// have [`TXN_OPS_MAX`] of its own.
+/// Maximum total number of comparisons and operations in a transaction and all its nested
+/// transactions. Each nested transaction may have up to [`TXN_OPS_MAX`] operations per branch.
 pub const TXN_NESTED_MAX: usize = 4096;
-/// Maximum nesting depth of transactions. Protobuf refuses messages nested 100 deep, and each
-/// transaction uses two levels.
+/// Maximum nesting depth of transactions. Protobuf refuses messages that are nested 100 deep, and
+/// each nested transaction adds two layers of messages.
 pub const TXN_DEPTH_MAX: usize = 16;
 /// Maximum number of keys that a transaction's range comparisons visit. Bounds the time of one
 /// `apply`.
 pub const COMPARE_KEYS_MAX: usize = 10_000;
-/// Maximum number of keys that a range in a write transaction sorts by a field other than the key.
-/// Bounds the time of one `apply`. A queue's claims are already in creation order, so they are
-/// exempt.
+/// Maximum number of keys that a range read within a write transaction may sort by a field other
+/// than the key. Bounds the time of one `apply`. Sorting a queue's claims by create revision is
+/// exempt, because the queue is already in that order.
 pub const SORT_KEYS_MAX: usize = 100_000;
-/// Maximum bytes of all keys and values in a request: two of the largest values, plus their keys.
+/// Maximum bytes of all keys and values in a request: enough for two values of maximum size, plus
+/// their keys.
 pub const REQUEST_BYTES_MAX: usize = 2 * VALUE_BYTES_MAX + 64 * 1024;
 /// Maximum number of entries from one range read. Clients page through larger ranges.
 pub const RANGE_ENTRIES_MAX: usize = 10_000;
-/// Maximum bytes of keys and values from one range or history read. It stays under gRPC's customary
-/// message limit of 4 MiB.
+/// Maximum bytes of keys and values that one range read or history read returns. This keeps the
+/// answer under gRPC's customary message limit of 4 MiB.
 pub const RANGE_BYTES_MAX: usize = 3 << 20;
-/// Maximum number of keys in one deletion. Bounds the time of one `apply` and the size of one watch
-/// event batch. With ten times as many, one `apply` would take longer than a heartbeat.
+/// Maximum number of keys in one deletion. Bounds the time of one `apply`, and the size of one
+/// batch of watch events. With ten times as many keys, one `apply` would take longer than the
+/// heartbeat interval.
 pub const DELETE_KEYS_MAX: usize = 10_000;
 /// Maximum number of versions from one read of a key's history.
 pub const HISTORY_VERSIONS_MAX: usize = 1000;
-/// Maximum bytes of a lock or election name. It leaves space in the key for session and suffix.
+/// Maximum bytes of a lock or election name. This leaves space in a claim's key for the session id
+/// and the suffix.
 pub const NAME_BYTES_MAX: usize = 1024;
 /// Maximum bytes of a claim's suffix.
 pub const SUFFIX_BYTES_MAX: usize = 64;
-/// Maximum bytes of a claim's value, which every observer receives: an address or a short document.
+/// Maximum bytes of a claim's value. Every observer receives the value, so it should be no more
+/// than an address or a short document.
 pub const CLAIM_VALUE_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of permits of a semaphore.
 pub const PERMITS_MAX: u32 = 1 << 20;
-/// Maximum number of names with explicitly set permits. The settings persist without claims.
+/// Maximum number of names with explicitly set permits. A limit is needed because such a setting
+/// persists even when the name has no claims.
 pub const PERMITS_SET_MAX: usize = 100_000;
-/// Minimum session TTL. With a shorter one, a single leader election could make sessions expire.
+/// Minimum session TTL. With a shorter TTL, a single leader election could make sessions expire.
 pub const TTL_MS_MIN: u64 = 500;
 /// Longest TTL, a day. A longer lease says nothing about whether its client is alive.
 pub const TTL_MS_MAX: u64 = 86_400_000;
@@ -62,28 +67,32 @@ pub const PASSWORD_HASH_BYTES_MAX: usize = 256;
 pub const USERS_MAX: usize = 100_000;
 /// Maximum number of roles.
 pub const ROLES_MAX: usize = 10_000;
-/// Maximum number of roles per user. Each request is checked against the rules of all of them.
+/// Maximum number of roles per user. Each request is checked against the rules of all the user's
+/// roles.
 pub const USER_ROLES_MAX: usize = 64;
 /// Maximum number of rules per role.
 pub const RULES_PER_ROLE_MAX: usize = 1000;
-/// Maximum number of sessions: about 1 GiB of state with a few keys each.
+/// Maximum number of sessions. This many sessions, with a few keys each, take about 1 GiB of
+/// memory.
 pub const SESSIONS_MAX: usize = 1_000_000;
-/// The highest revision that `AdvanceRevision` may request. It is half of the largest revision,
-/// which leaves the other half for later changes.
+/// The highest revision that `AdvanceRevision` may request. It is half of the largest possible
+/// revision, which leaves the other half of the range for later changes.
 pub const REVISION_ADVANCE_MAX: u64 = 1 << 62;
 /// Maximum number of sessions in one renewal.
 pub const RENEWALS_MAX: usize = 100_000;
-/// Maximum number of keys and claims per session. Bounds the time of the `apply` that ends it.
+/// Maximum number of keys and claims per session. Bounds the time of the `apply` that ends the
+/// session.
 pub const SESSION_KEYS_MAX: usize = 10_000;
 /// Maximum number of sessions that one entry expires, so that a storm of expiries never stalls the
 /// log.
 pub const EXPIRIES_PER_ENTRY_MAX: usize = 256;
 /// Maximum number of replies in a session's retry table.
 pub const RETRY_REPLIES_MAX: usize = 64;
-/// Maximum bytes of replies in a session's retry table. It fits a full table of small replies plus
-/// one value of the largest size, so that a retried put or delete always finds its reply. Without a
-/// limit, one session could hold a hundred times as much in every member's memory. Excess replies
-/// are evicted, oldest first, and their retries get [`crate::Refusal::ReplyNotKept`].
+/// Maximum bytes of replies in a session's retry table. There is room for a full table of small
+/// replies plus one value of maximum size, so that a retried put or delete always finds its reply.
+/// Without a limit, one session could use a hundred times as much memory on every member. Above the
+/// limit, replies are evicted, oldest first. A retry whose reply was evicted gets
+/// [`crate::Refusal::ReplyNotKept`].
 pub const RETRY_BYTES_MAX: usize = VALUE_BYTES_MAX + 512 * 1024;
 /// Replies up to this size are never evicted: a full table of them fits in [`RETRY_BYTES_MAX`]
 /// beside one large value.
@@ -92,22 +101,22 @@ pub const RETRY_REPLY_BYTES_SMALL: usize = 4 * 1024;
 pub const PATH_BYTES_MAX: usize = KEY_BYTES_MAX - 2;
 /// Maximum number of operations in one tree command. Bounds the time of one `apply`.
 pub const TREE_OPS_MAX: usize = 10_000;
-/// Maximum number of entries in a node's ACL. Each operation compares them with the caller's
+/// Maximum number of entries in a node's ACL. Each operation compares the entries with the caller's
 /// identities.
 pub const ACL_ENTRIES_MAX: usize = 256;
 /// Maximum bytes of an id in an ACL, from level 4 on: enough for a certificate's whole subject.
 pub const ACL_ID_BYTES_MAX: usize = 1024;
-/// Maximum bytes of a key that names a node or bounds a range of nodes, from level 4 on. It is this
-/// large because Dubbo lists all methods of a service in one node's name.
+/// Maximum bytes of a node's key, or of a bound in a range over nodes, from level 4 on. The limit
+/// is this large because the Dubbo RPC framework lists all methods of a service in one node's name.
 const NODE_KEY_BYTES_MAX: usize = 64 << 10;
-/// From level 4 on, long keys weigh more against [`DELETE_KEYS_MAX`], because they take longer to
-/// delete: a key counts once, plus once for each multiple of this length. This applies to keys that
-/// expire, or end with an attached session.
+/// From level 4 on, a long key counts as several keys towards [`DELETE_KEYS_MAX`], because it takes
+/// longer to delete. A key counts as `1 + length / DELETE_KEY_BYTES` keys. This applies to keys
+/// that expire, and to the keys that are deleted when an attached session ends.
 pub const DELETE_KEY_BYTES: usize = 512;
-/// Maximum number of identities of one caller of the tree.
+/// Maximum number of identities that a caller may present in a tree command.
 pub const IDENTITIES_MAX: usize = 32;
-/// How long a container outlives its last child. This matches ZooKeeper, which deletes empty
-/// containers once a minute.
+/// How long a container node remains after its last child is deleted. This matches ZooKeeper, which
+/// deletes empty containers once a minute.
 pub const CONTAINER_END_MS: u64 = 60_000;
 /// Maximum bytes of the reason for a forced release: a few sentences.
 pub const REASON_BYTES_MAX: usize = 1024;
@@ -119,23 +128,24 @@ pub struct LevelLimits {
     pub value_bytes_max: usize,
     /// See [`TTL_MS_MAX`].
     pub ttl_ms_max: u64,
-    /// The largest value plus 512 KiB; see [`RETRY_BYTES_MAX`].
+    /// The maximum size of a value, plus 512 KiB; see [`RETRY_BYTES_MAX`].
     pub retry_bytes_max: usize,
     /// See [`PATH_BYTES_MAX`].
     pub path_bytes_max: usize,
-    /// Maximum bytes of a node's data. Together with its key, it fits in a range read's answer.
+    /// Maximum bytes of a node's data. The data and the node's key together fit in a range read's
+    /// answer.
     pub node_data_bytes_max: usize,
     /// See [`TREE_OPS_MAX`].
     pub tree_ops_max: usize,
     /// Maximum bytes of one tree command.
     pub tree_bytes_max: usize,
-    /// Maximum bytes of stored ACLs that one command checks or deletes, counting each use. Bounds
-    /// the time of one `apply`.
+    /// Maximum bytes of stored ACLs that one command may check or delete. An ACL counts again each
+    /// time it is used. Bounds the time of one `apply`.
     pub tree_acl_bytes_max: usize,
     /// See [`ACL_ID_BYTES_MAX`].
     pub acl_id_bytes_max: usize,
-    /// Maximum number of ephemeral nodes of an attached session. If it has more than
-    /// [`DELETE_KEYS_MAX`], several entries delete them.
+    /// Maximum number of ephemeral nodes that an attached session may own. If a session ends with
+    /// more than [`DELETE_KEYS_MAX`] nodes, their deletion is spread over several log entries.
     pub ephemerals_max: usize,
 }
 
@@ -165,7 +175,8 @@ pub const fn at(level: u32) -> LevelLimits {
         // next page is one byte longer than the last key.
         limits.path_bytes_max = NODE_KEY_BYTES_MAX - 3;
         limits.node_data_bytes_max = RANGE_BYTES_MAX - 2 * NODE_KEY_BYTES_MAX;
-        // Allow more operations than fit into ZooKeeper's default request size of 1 MiB.
+        // Allow more operations than fit into a ZooKeeper request, whose default size limit is 1
+        // MiB.
         limits.tree_ops_max = 1 << 16;
         limits.tree_bytes_max = (4 << 20) + 64 * 1024;
         limits.tree_acl_bytes_max = 32 << 20;

@@ -1,6 +1,6 @@
-//! Planted bugs that the simulation switches on, one at a time, to prove that its checkers find
-//! them. Most are a line or two in the affected code; longer ones are here. Production builds
-//! contain none.
+//! Planted bugs, which the simulation switches on one at a time to prove that its checkers find
+//! them. Most planted bugs are a line or two in the affected code, and this module holds the longer
+//! ones. Production builds contain no planted bugs.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -41,14 +41,15 @@ pub(crate) fn refuses_oldest(keyspace: &Keyspace) -> bool {
     on(Bug::OldestRevisionRefused) && keyspace.compacted < keyspace.revision
 }
 
-/// Planted bug: whether the versions of this revision count as missing, because it is the oldest
-/// revision of the snapshot that was loaded.
+/// Planted bug: whether to treat this revision's versions as missing. That happens if it is the
+/// oldest revision in the snapshot that was loaded.
 pub(crate) fn lacks_versions(keyspace: &Keyspace, revision: Revision) -> bool {
     on(Bug::OldestVersionMissing) && keyspace.restored_oldest == Some(revision)
 }
 
 /// Returns the TTL to report when a dead session is renewed: `None`, unless the planted bug revives
-/// it. The lists hold the sessions that this entry expired, and those due exactly at its time.
+/// the session. `expired` lists the sessions that expired in this entry, and `due_exactly` lists
+/// the sessions whose deadline equals the entry's timestamp.
 pub(crate) fn renewed_too_late(id: SessionId, expired: &[SessionId], due_exactly: &[SessionId]) -> Option<u64> {
     hit(marks::RENEWAL_AFTER_EXPIRY);
     if !expired.contains(&id) {
@@ -77,7 +78,8 @@ pub(crate) fn page_start(start: Bound<&[u8]>) -> Bound<&[u8]> {
     }
 }
 
-/// Planted bug: drops the queues that have waiters but no owner, so that nobody grants them.
+/// Planted bug: removes from `names` the queues that have waiters but no owner, so that those
+/// waiters aren't granted the lock.
 pub(crate) fn skip_ownerless(names: &mut BTreeSet<Bytes>, queues: &Queues) {
     let is_ownerless = |name: &Bytes| queues.get(name).is_some_and(|queue| queue.owners() == 0 && queue.waiting() > 0);
     names.retain(|name| !is_ownerless(name) || !on(Bug::DeletedClaimHasNoHeir));

@@ -18,8 +18,8 @@ pub struct Outcome {
     pub replies: Vec<Result<Reply, Refusal>>,
     /// The revisions that the entry created, oldest first.
     pub changes: Vec<Arc<Change>>,
-    /// The tree nodes that changed, with their ACLs. A node is left out if its old, new and parent
-    /// ACLs all allow everything.
+    /// The tree nodes that changed, with their ACLs. A node is omitted if its old ACL, its new ACL
+    /// and its parent's ACL all allow everything.
     pub nodes: Vec<NodeChange>,
     /// The newest revision after the entry. It may be greater than the last change's revision.
     pub revision: Revision,
@@ -29,20 +29,22 @@ pub struct Outcome {
     pub ended: Vec<Grant>,
     /// The details of each claim in `ended`, at the same index.
     pub tenures: Vec<Tenure>,
-    /// Names of queues whose owners or whose owners' values changed, sorted, each once.
+    /// The names of the queues in which the set of owners, or an owner's value, changed. Sorted,
+    /// without duplicates.
     pub queues: Vec<Bytes>,
     /// Sessions that expired.
     pub expired: Vec<SessionId>,
     /// The cluster's new feature level, if the entry raised it.
     pub level: Option<u32>,
-    /// If the entry compacted history: the compacted revision, with its deletion events. Its put
-    /// events aren't included, because they can still be read from the state.
+    /// If the entry compacted the history, this holds the compacted revision and that revision's
+    /// deletion events. Put events aren't included, because the versions that they wrote can still
+    /// be read from the state.
     pub compacted: Option<Arc<Change>>,
 }
 
 impl Outcome {
     /// Counts the callers that this entry unblocks: one for each granted claim, and one for each
-    /// reply. Replies to claims don't count, because their callers may still have to wait for the
+    /// reply. A reply to a claim doesn't count, because its caller may still have to wait for the
     /// grant.
     pub fn unblocked_callers(&self) -> usize {
         let answered = self.replies.iter().filter(|reply| !matches!(reply, Ok(Reply::Claimed(_))));
@@ -63,7 +65,7 @@ pub struct Grant {
     pub token: Token,
 }
 
-/// Details of a claim that has ended, which can no longer be read from the state.
+/// Details of a claim that has ended. The state no longer holds these details.
 #[derive(Clone, Debug)]
 pub struct Tenure {
     /// The description of the claim's session.
@@ -90,12 +92,12 @@ pub enum Reply {
         /// The session's TTL.
         ttl_ms: u64,
     },
-    /// The reply to [`crate::Command::RenewSessions`]: for each id, in order, its TTL in
-    /// milliseconds, or `None` if it isn't alive.
+    /// The reply to [`crate::Command::RenewSessions`]. For each requested session, in order, it
+    /// holds the TTL in milliseconds, or `None` if the session isn't alive.
     SessionsRenewed(Vec<Option<u64>>),
     /// The reply to [`crate::Command::AttachSession`].
     SessionAttached {
-        /// The session's TTL. After the renewal, the full TTL remains.
+        /// The session's TTL. Attaching renews the session, so this is also the time that remains.
         ttl_ms: u64,
         /// The sequence number of the session's last applied write; 0 for none.
         sequence: u64,
@@ -108,7 +110,7 @@ pub enum Reply {
     /// The reply to [`crate::Command::Claim`].
     Claimed(ClaimView),
     /// The reply to [`crate::Command::Release`] and [`crate::Command::ForceRelease`]: the claim as
-    /// it was.
+    /// it was before the release.
     Released(ClaimView),
     /// The reply to [`crate::Command::SetPermits`].
     PermitsSet,
@@ -121,12 +123,12 @@ pub enum Reply {
     },
     /// The reply to [`crate::Command::ChangeAccess`].
     AccessChanged {
-        /// Revision of the rules from now on.
+        /// The new revision of the access rules.
         revision: u64,
     },
     /// The reply to [`crate::Command::RaiseLevel`].
     LevelRaised {
-        /// The cluster's level now: the requested one, or higher.
+        /// The cluster's level after the command, which is at least the requested level.
         level: u32,
     },
 }
@@ -162,7 +164,8 @@ pub enum OpReply {
     },
     /// The reply to [`crate::Op::Range`].
     Range(RangeAnswer),
-    /// The reply to [`crate::Op::Txn`]. Its revision is the outermost transaction's.
+    /// The reply to [`crate::Op::Txn`]. Its `revision` is the same as in the outermost
+    /// transaction's reply.
     Txn(TxnReply),
 }
 
@@ -204,8 +207,9 @@ pub struct Change {
     pub events: Vec<Event>,
 }
 
-/// A change to one key. Most events have no watcher, so an event is made cheap to create and clone:
-/// it shares the state's packed versions, and unpacks them only on demand.
+/// A change to one key. Most events have no watcher, so events are designed to be cheap to create
+/// and clone: an event shares the state's packed versions, and unpacks those versions only on
+/// demand.
 #[derive(Clone, Debug)]
 pub struct Event {
     pub(crate) version: PackedVersion,
@@ -238,7 +242,7 @@ impl Event {
         self.before.as_ref().map_or(0, |before| before.value().len())
     }
 
-    /// The new version; for a tombstone only key, `mod_revision` and `wall_ms` are meaningful.
+    /// The new version. For a tombstone, only `key`, `mod_revision` and `wall_ms` are meaningful.
     pub fn version(&self) -> KeyVersion {
         self.version.unpack()
     }
@@ -266,7 +270,7 @@ pub enum EventKind {
     Delete,
 }
 
-/// Answers [`crate::query::Range`].
+/// The answer to a [`crate::query::Range`] query.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct RangeAnswer {
     /// The entries.

@@ -1,5 +1,5 @@
-//! Queries. Each is a type with its own answer type, so that the single entry point
-//! [`crate::State::read`] stays typed.
+//! The queries that read the state. Each query is a type with its own answer type, so that one
+//! method, [`crate::State::read`], can return a typed answer for every query.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ impl<A: Query, B: Query> Query for (A, B) {
 }
 
 impl Range {
-    /// Creates a read of as many entries as fit in one answer, with values, in key order, at the
-    /// newest revision.
+    /// Creates a range read with the defaults: it reads keys with their values at the newest
+    /// revision, in key order, and returns as many as fit in one answer.
     pub fn new(select: Select) -> Self {
         let limit = crate::limits::RANGE_ENTRIES_MAX;
         Self {
@@ -43,30 +43,29 @@ impl Range {
     }
 }
 
-/// Like [`Range`], but returns all entries up to its limit, regardless of size. The caller must
-/// bound the answer.
+/// Like [`Range`], but limited only by the number of entries, not by their size in bytes. The
+/// caller must make sure that the answer doesn't get too large.
 #[derive(Clone, Debug)]
 pub struct WholeRange(pub Range);
 
-/// Reads one page of a [`Range`]. The answer's `count` isn't the range's total, but the page's
-/// length, plus one if more entries follow. That keeps the cost independent of the rest of the
-/// range.
+/// Reads one page of a [`Range`]. The answer's `count` is the page's length, plus one if more
+/// entries follow. The rest of the range isn't counted, so its size doesn't affect the cost.
 #[derive(Clone, Debug)]
 pub struct Page {
     /// The range to read.
     pub range: Range,
-    /// Maximum bytes of keys and values, unless a single entry has more. At most
-    /// [`crate::limits::RANGE_BYTES_MAX`].
+    /// Maximum bytes of keys and values in the page. The first entry is returned even if it is
+    /// larger. Must not exceed [`crate::limits::RANGE_BYTES_MAX`].
     pub bytes_max: usize,
 }
 
-/// Runs a read-only transaction against one state. Each range may name its own revision;
-/// comparisons use the newest. Answer: [`crate::TxnReply`].
+/// Runs a read-only transaction against one state. Each range may specify the revision to read at,
+/// but comparisons always use the newest revision. Answer: [`crate::TxnReply`].
 #[derive(Clone, Debug)]
 pub struct ReadTxn(pub Txn);
 
-/// Checks whether the selection currently has more than `keys` keys, without counting the rest. For
-/// a selection of children, all descendants count.
+/// Checks whether the selection currently has more than `keys` keys, and stops counting as soon as
+/// that is known. If the selection is a path's children, deeper descendants count too.
 #[derive(Clone, Debug)]
 pub struct LargerThan {
     /// The keys to count.
@@ -75,8 +74,8 @@ pub struct LargerThan {
     pub keys: usize,
 }
 
-/// All versions of one key, newest first, up to [`crate::limits::RANGE_BYTES_MAX`] bytes. Answer:
-/// [`HistoryAnswer`].
+/// Reads the versions of one key, newest first, up to [`crate::limits::RANGE_BYTES_MAX`] bytes.
+/// Answer: [`HistoryAnswer`].
 #[derive(Clone, Debug)]
 pub struct KeyHistory {
     /// The key.
@@ -85,7 +84,7 @@ pub struct KeyHistory {
     pub limit: usize,
 }
 
-/// Answers [`KeyHistory`].
+/// The answer to a [`KeyHistory`] query.
 #[derive(Clone, Debug, Default)]
 pub struct HistoryAnswer {
     /// The versions, newest first, tombstones included.
@@ -134,18 +133,18 @@ pub struct SessionView {
     pub connection: u64,
 }
 
-/// A queue's owners and waiters. Refused with [`Refusal::InvalidName`] or
+/// Reads a queue's owners and waiters. Refused with [`Refusal::InvalidName`] or
 /// [`Refusal::LimitExceeded`] if the name is invalid.
 #[derive(Clone, Debug)]
 pub struct Queue {
     /// The queue's name.
     pub name: Bytes,
-    /// Maximum number of owners in the answer, and separately of waiters. Owners need a limit too,
-    /// because a shared lock can have any number of them.
+    /// The answer lists at most this many owners, and at most this many waiters. The owners need a
+    /// limit too, because a shared lock can have any number of owners.
     pub limit: usize,
 }
 
-/// Answers [`Queue`]. Empty if nobody claims the name.
+/// The answer to a [`Queue`] query. Empty if the name has no claims.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueAnswer {
     /// The owners, oldest first, up to the limit.
@@ -156,7 +155,8 @@ pub struct QueueAnswer {
     pub owning: u64,
     /// The total number of waiters.
     pub waiting: u64,
-    /// The permits set explicitly for the name, which override the number in its claims.
+    /// The number of permits that was set explicitly for the name. It overrides the number that the
+    /// claims specify.
     pub permits: Option<u32>,
 }
 
@@ -184,8 +184,8 @@ pub struct QueueSummary {
     pub waiting: u64,
 }
 
-/// Checks whether this token is a current owner. Answer: [`OwnerAnswer`]. An invalid name is
-/// refused as for [`Queue`].
+/// Checks whether the claim with this token currently owns the lock. Answer: [`OwnerAnswer`]. An
+/// invalid name gets the same refusal as in a [`Queue`] query.
 #[derive(Clone, Debug)]
 pub struct Owner {
     /// Name of the queue.
@@ -194,7 +194,7 @@ pub struct Owner {
     pub token: Token,
 }
 
-/// Answers [`Owner`].
+/// The answer to an [`Owner`] query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnerAnswer {
     /// Whether the claim with this token owns the lock.
@@ -210,44 +210,45 @@ pub struct ClaimByKey {
     pub key: Bytes,
 }
 
-/// Reads the changes from a revision on, oldest first. A revision is never split. Answer:
-/// `Vec<Arc<Change>>`.
+/// Reads the changes starting at a given revision, oldest first. The answer never holds only part
+/// of a revision. Answer: `Vec<Arc<Change>>`.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes {
-    /// The first revision to return, at least 1. Refused with [`Refusal::RevisionCompacted`] if it
-    /// is gone. The revision after the newest gives an empty answer.
+    /// The first revision to return, at least 1. If that revision was compacted, the query is
+    /// refused with [`Refusal::RevisionCompacted`]. If `from` is the newest revision plus one, the
+    /// answer is empty.
     pub from: Revision,
     /// Stop after the change that takes the total bytes of keys and values past this limit.
     pub bytes_max: usize,
-    /// Whether events include the key's previous version. That needs a search of the key's history
-    /// for each event, which is the most expensive part of the query.
+    /// Whether each event includes the key's previous version. Finding that version requires a
+    /// search of the key's history, which is the most expensive part of the query.
     pub before: bool,
 }
 
-/// The type of the answer of [`Changes`].
+/// The answer to a [`Changes`] query.
 pub type ChangesAnswer = Vec<Arc<Change>>;
 
-/// Finds the revision to compact to, so that history fits in `bytes_max`. Answer:
-/// `Option<Revision>`, `None` if it already fits.
+/// Finds the revision to compact to, so that the history fits in `bytes_max`. Answer:
+/// `Option<Revision>`, which is `None` if the history already fits.
 #[derive(Clone, Copy, Debug)]
 pub struct Excess {
     /// The size that the history may have, measured like [`StatsAnswer::history_bytes`].
     pub bytes_max: u64,
-    /// Maximum number of revisions to compact at once, since no other entry is applied during a
-    /// compaction.
+    /// Maximum number of revisions to compact at once. A limit is needed because no other entry can
+    /// be applied during a compaction.
     pub revisions_max: usize,
 }
 
-/// Estimates the state's memory use, excluding history. The service uses the figure to enforce its
-/// quota; `apply` never depends on it. Answer: [`MemoryAnswer`].
+/// Estimates the state's memory use, excluding history. The service uses the figure to enforce the
+/// memory quota; `apply` never depends on it. Answer: [`MemoryAnswer`].
 #[derive(Clone, Copy, Debug)]
 pub struct Memory;
 
-/// Answers [`Memory`], in bytes.
+/// The answer to a [`Memory`] query, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MemoryAnswer {
-    /// The memory of live keys, claims included, with their expiry times and the records of tree
-    /// nodes.
+    /// The memory used by live keys (including claims), by their expiry times, and by the records
+    /// of tree nodes.
     pub keys: u64,
     /// The memory of sessions and their retry tables.
     pub sessions: u64,
@@ -261,8 +262,9 @@ impl MemoryAnswer {
     }
 }
 
-/// Looks up the original reply to a request that has already run, by its sequence number. A caller
-/// that may not act for the session is refused, as in [`crate::State::apply`].
+/// Looks up the original reply to a request that has already run, using the request's sequence
+/// number. Like [`crate::State::apply`], this query refuses a caller that may not act for the
+/// session.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstAnswer<'a>(pub &'a Request);
 
@@ -270,13 +272,13 @@ pub struct FirstAnswer<'a>(pub &'a Request);
 #[derive(Clone, Copy, Debug)]
 pub struct Stats;
 
-/// Answers [`Stats`].
+/// The answer to a [`Stats`] query.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StatsAnswer {
     /// The newest revision.
     pub revision: Revision,
-    /// The compacted revision. Changes up to it are gone, and so are the versions that they
-    /// replaced.
+    /// The compacted revision. The changes up to this revision are gone, and so are the versions
+    /// that those changes replaced.
     pub compacted: Revision,
     /// The state's clock in milliseconds.
     pub clock_ms: u64,
@@ -292,7 +294,7 @@ pub struct StatsAnswer {
     pub sessions: u64,
     /// The number of queues.
     pub queues: u64,
-    /// Bytes of keys and values, all versions.
+    /// The total size of keys and values in all versions, in bytes.
     pub bytes: u64,
     /// Approximate size of the history after the compacted revision, in bytes. It includes
     /// [spilled](crate::spill) versions, and counts live versions as if they had been overwritten.

@@ -1,16 +1,17 @@
-//! Each name's queue of claims, ordered by token, and which of them are owners.
+//! The queue of claims for each name. A queue is ordered by token, and tracks which of its claims
+//! are owners.
 //!
 //! Invariants:
 //!
-//! - The owners are the longest prefix of the queue whose claims are compatible: one exclusive
-//!   claim, or shared claims up to the first other one, or up to as many semaphore claims as there
-//!   are permits. [`Queues::settle`] restores this after every change, in O(log n) for each claim
-//!   that it grants, because a prefix stays compatible when claims leave.
-//! - All semaphore claims of a queue name the same number of permits, unless a number was set
-//!   explicitly, which overrides theirs. After it is lowered, there may be more owners than permits
-//!   until enough have left.
+//! - The owners are the longest run of compatible claims at the front of the queue: one exclusive
+//!   claim, or consecutive shared claims, or at most one semaphore claim per permit.
+//!   [`Queues::settle`] restores this invariant after every change. That takes only O(log n) per
+//!   granted claim, because the remaining owners stay compatible when a claim leaves.
+//! - All semaphore claims in a queue specify the same number of permits, unless the permits were
+//!   set explicitly. An explicit setting overrides the number in the claims. After the setting is
+//!   lowered, there may be more owners than permits until enough owners have left.
 //! - A queue is never empty, so it always has an owner.
-//! - An owner stays an owner until it leaves: new claims always join behind it.
+//! - An owner stays an owner until it leaves, because new claims always join at the back.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use crate::command::{Mode, SessionId, Token};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Queues {
     by_name: OrdMap<Bytes, Arc<Queue>>,
-    /// Explicitly set permits, including those of names without claims.
+    /// The explicitly set permits, by name. A name stays here even when it has no claims.
     permits: OrdMap<Bytes, u32>,
 }
 
@@ -36,13 +37,15 @@ pub(crate) struct Queue {
     owners: usize,
     /// The highest token among the owners, 0 if there are none.
     frontier: Token,
-    /// Whether keys other than the queue's claims may exist under its name; see [`Self::is_mixed`].
+    /// Whether keys that aren't this queue's claims may exist under `<name>/`; see
+    /// [`Self::is_mixed`].
     mixed: bool,
     /// If the queue has semaphore claims: the number of permits, and the number of those claims.
     semaphores: Option<(u32, u64)>,
     /// The explicitly set permits, which override the number in the claims.
     set_permits: Option<u32>,
-    /// For a planted bug: readers that were granted although a writer waits in front of them.
+    /// For a planted bug: the shared claims that were granted although an exclusive claim waits in
+    /// front of them.
     #[cfg(madsim)]
     pub(crate) overtakers: imbl::OrdSet<Token>,
 }
@@ -96,8 +99,9 @@ impl Queues {
         queue.claims.insert(token, Arc::new(queued));
     }
 
-    /// Records that a key was created: marks every queue above that key as mixed (see
-    /// `Queue::is_mixed`). If the key is a claim, `own` names its queue, which isn't marked.
+    /// Records that a key was created: marks a queue as mixed (see `Queue::is_mixed`) if the key
+    /// begins with the queue's name and a slash. If the key is a claim, `own` names the claim's
+    /// queue, and that queue isn't marked.
     pub fn note_key(&mut self, key: &[u8], own: Option<&[u8]>) {
         if self.by_name.is_empty() {
             return;
@@ -117,7 +121,7 @@ impl Queues {
         }
     }
 
-    /// Removes a claim, and returns it with whether it was an owner. The caller must then call
+    /// Removes a claim. Returns the claim, and whether it was an owner. The caller must then call
     /// [`Self::settle`].
     pub fn leave(&mut self, name: &[u8], token: Token) -> Option<(Arc<QueuedClaim>, bool)> {
         let queue = self.get_mut(name)?;
@@ -174,18 +178,18 @@ impl Queues {
         self.permits.get(name).copied()
     }
 
-    /// All permits that were set, in the order of names.
+    /// Returns all explicitly set permits, ordered by name.
     pub fn all_set_permits(&self) -> impl Iterator<Item = (&Bytes, u32)> + Send {
         self.permits.iter().map(|(name, permits)| (name, *permits))
     }
 
-    /// How many names have permits that were set.
+    /// The number of names with explicitly set permits.
     pub fn set_permits_len(&self) -> usize {
         self.permits.len()
     }
 
-    /// Sets a name's permits, or with `None` lets its claims decide. The caller must then call
-    /// [`Self::settle`].
+    /// Sets a name's number of permits. `None` removes the setting, so that the claims specify the
+    /// number. The caller must then call [`Self::settle`].
     pub fn set_permits(&mut self, name: &Bytes, permits: Option<u32>) {
         match permits {
             Some(permits) => drop(self.permits.insert(name.clone(), permits)),
@@ -206,9 +210,10 @@ impl Queues {
         }
     }
 
-    /// Restores a claim from a snapshot, which lists claims by name and token. Ownership is derived
-    /// from the position in the queue; the grant time is kept. A semaphore gets at least
-    /// `owners_min` owners, since its permits may have been lowered.
+    /// Restores a claim from a snapshot, which lists claims by name and token. The claim keeps its
+    /// stored grant time, but its position in the queue decides whether it is an owner. A semaphore
+    /// gets at least `owners_min` owners, because it can have more owners than permits after the
+    /// permits were lowered.
     ///
     /// # Errors
     /// A description of the problem with the claim.
@@ -266,9 +271,9 @@ impl Queue {
         token <= self.frontier && self.claims.contains_key(&token)
     }
 
-    /// Whether keys other than the queue's claims may exist under its name. If not, a range read
-    /// over the name can be answered from the queue alone. Once true, it stays true until the queue
-    /// is empty. It affects only speed, never results.
+    /// Whether keys that aren't this queue's claims may exist under `<name>/`. If false, a range
+    /// read of that prefix can be answered from the queue alone. Once the flag is true, it stays
+    /// true until the queue is empty. The flag affects only speed, never results.
     pub fn is_mixed(&self) -> bool {
         self.mixed
     }
@@ -308,14 +313,16 @@ impl Queue {
         self.claims.get_min().is_some_and(|(_, first)| matches!(first.mode, Mode::Semaphore(_)))
     }
 
-    /// Whether two modes count as equal. With explicitly set permits, all semaphore modes do.
+    /// Whether two modes count as equal. If the permits were set explicitly, all semaphore modes
+    /// count as equal.
     pub fn is_alike(&self, mode: Mode, other: Mode) -> bool {
         mode == other
             || (self.set_permits.is_some() && matches!((mode, other), (Mode::Semaphore(_), Mode::Semaphore(_))))
     }
 
-    /// Returns the number of permits that a new semaphore claim must ask for: that of the existing
-    /// claims. `None` if there are none, or if the permits were set explicitly.
+    /// Returns the number of permits that the existing semaphore claims specify, and that a new
+    /// claim must therefore specify too. `None` if the queue has no semaphore claims, or if the
+    /// permits were set explicitly.
     pub fn named_permits(&self) -> Option<u32> {
         self.permits().filter(|_| self.set_permits.is_none())
     }
@@ -325,8 +332,8 @@ impl Queue {
         self.semaphores.map(|(permits, _)| permits)
     }
 
-    /// Returns the claim that would block a new one of this mode, if any: the oldest owner, or the
-    /// first waiter if the mode is compatible with the owners.
+    /// Returns the claim, if any, that would block a new claim of this mode. If the mode is
+    /// compatible with the owners, that is the first waiter. Otherwise it is the oldest owner.
     pub fn obstacle(&self, mode: Mode) -> Option<(Token, &QueuedClaim)> {
         if self.admits(mode) { self.next() } else { self.iter().next() }
     }
@@ -373,8 +380,9 @@ impl Queue {
         }
     }
 
-    /// For the planted bug: `Some(true)` if the next claim has already been granted out of order,
-    /// `Some(false)` if it must wait for such claims.
+    /// For the planted bug: returns `Some(true)` if this claim has already been granted out of
+    /// order, and `Some(false)` if this claim must wait for other claims that were granted out of
+    /// order.
     #[cfg(madsim)]
     fn meets_overtakers(&mut self, token: Token, mode: Mode) -> Option<bool> {
         if self.overtakers.remove(&token).is_some() {

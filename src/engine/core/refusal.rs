@@ -1,5 +1,5 @@
-//! The reasons why the state machine rejects a request. They are part of the deterministic reply,
-//! the same on every replica.
+//! The reasons why the state machine rejects a request. A refusal is part of the request's reply,
+//! and is the same on every replica.
 
 use crate::command::{Revision, SessionId};
 
@@ -31,8 +31,8 @@ pub enum Refusal {
     /// Two operations of a transaction write the same key.
     #[error("the transaction writes a key twice: {0}")]
     DuplicateKey(String),
-    /// The request needs a higher feature [level](crate::levels), but a member runs an older
-    /// version.
+    /// The request needs a higher feature [level](crate::levels) than the cluster has, because a
+    /// member still runs an older release.
     #[error("the cluster is at feature level {level}, and this needs {needed}: upgrade all members")]
     LevelTooLow {
         /// The level that the request needs.
@@ -40,10 +40,11 @@ pub enum Refusal {
         /// The cluster's level.
         level: u32,
     },
-    /// The put keeps the key's value or session, but the key doesn't exist.
+    /// The put asks to keep the key's value or session, but the key doesn't exist.
     #[error("key {0} does not exist")]
     KeyAbsent(String),
-    /// Users, roles or rules changed after the request was authorized. Authorize it again.
+    /// Users, roles or rules changed after the request was authorized. The request must be
+    /// authorized again.
     #[error("the rules were changed meanwhile; their revision is {rules}")]
     RulesChanged {
         /// The rules' current revision.
@@ -55,7 +56,8 @@ pub enum Refusal {
     /// No such role.
     #[error("there is no role {0}")]
     RoleUnknown(String),
-    /// The change would enforce rules that lock out the caller, or leave no admin.
+    /// The change would lock the caller out under the enforced rules, or would leave the cluster
+    /// without an admin.
     #[error("this would leave nobody, or not you, with the right to change the rules")]
     LocksOut,
     /// The TTL is out of its range.
@@ -74,10 +76,11 @@ pub enum Refusal {
     /// The session's deadline has passed.
     #[error("session {0} has expired")]
     SessionExpired(SessionId),
-    /// The session is attached to another connection, and accepts requests only from there.
+    /// The session is attached to another connection, and accepts requests only over that
+    /// connection.
     #[error("session {0} is attached to another connection")]
     AttachedElsewhere(SessionId),
-    /// An earlier write of the connection wasn't applied, so later ones are refused.
+    /// An earlier write on this connection wasn't applied, so later writes are refused.
     #[error("write {sequence} doesn't follow write {last}, the last one that was done")]
     PredecessorMissing {
         /// The request's sequence number.
@@ -85,7 +88,7 @@ pub enum Refusal {
         /// The sequence number of the last applied write.
         last: u64,
     },
-    /// The password is wrong, or the session has none.
+    /// The password is wrong, or the session has no password.
     #[error("session {0} can't be attached: the password is wrong, or it has none")]
     PasswordWrong(SessionId),
     /// The caller may not act for the session.
@@ -94,8 +97,8 @@ pub enum Refusal {
     /// Another session has this id.
     #[error("session {0} exists already")]
     SessionExists(SessionId),
-    /// The revision was compacted. Keys can still be read at the compacted revision itself, but the
-    /// changes up to it are gone.
+    /// The revision was compacted. Keys can still be read at the revision `compacted`, but the
+    /// changes up to and including that revision are gone.
     #[error(
         "revision {requested} was compacted away; keys can be read as of {compacted} or later, and changes after {compacted}"
     )]
@@ -113,16 +116,17 @@ pub enum Refusal {
         /// The newest revision.
         newest: Revision,
     },
-    /// The key is a claim: change it through locks and elections.
+    /// The key is a claim, so only lock and election commands may change it.
     #[error("key {0} is a claim of a lock or an election, and changes through those only")]
     KeyIsClaim(String),
     /// An ordinary key already exists where the claim's key would be.
     #[error("key {0} exists and is not a claim")]
     KeyNotClaim(String),
-    /// The lock isn't free, and the request doesn't wait.
+    /// The lock isn't free, and the request asked not to wait.
     #[error("the lock is held, by session {owner} with token {token}")]
     LockHeld {
-        /// An owner's session, or the session of the claim in front.
+        /// The session whose claim blocks the request. That claim is either an owner or the first
+        /// waiter.
         owner: SessionId,
         /// The token of that session's claim.
         token: u64,
@@ -147,7 +151,7 @@ pub enum Refusal {
     /// The claim belongs to another session, or is still waiting.
     #[error("not the owner: {0}")]
     NotOwner(String),
-    /// The request's sequence number is so old that the session no longer remembers it.
+    /// The request's sequence number is too old to be in the session's retry table.
     #[error("sequence {sequence} is too old; the oldest that is remembered is {oldest}")]
     SequenceTooOld {
         /// The request's sequence number.
@@ -155,13 +159,14 @@ pub enum Refusal {
         /// The oldest sequence number in the retry table.
         oldest: u64,
     },
-    /// The request is a retry of one that was applied, but whose reply was too large to keep; see
-    /// [`crate::limits::RETRY_BYTES_MAX`]. It isn't applied again.
+    /// The request is a retry. The original request was applied, but its reply was too large to
+    /// keep; see [`crate::limits::RETRY_BYTES_MAX`]. The request isn't applied again.
     #[error(
         "the request was done, once, and the state was at revision {revision} after it; its reply was too large to be kept"
     )]
     ReplyNotKept {
-        /// The state's revision right after the request; 0 if the reply didn't include one.
+        /// The state's revision right after the original request; 0 if the original reply had no
+        /// revision.
         revision: Revision,
         /// For a transaction, whether all comparisons held. True for other requests.
         succeeded: bool,

@@ -1,7 +1,7 @@
 //! Rebuilds a state from the records of a snapshot.
 //!
-//! The records come from a file or a peer, and aren't trusted. Each is validated as it is added,
-//! and the finished state is checked against all invariants.
+//! The records come from a file or a peer, and aren't trusted. Each record is validated as it is
+//! added, and the finished state is checked against all invariants.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -29,12 +29,12 @@ use crate::version::KeyVersion;
 #[error("snapshot is damaged: {0}")]
 pub struct Damaged(pub String);
 
-/// The highest revision. Revisions must fit in signed 64-bit formats too.
+/// The highest possible revision. Revisions must also fit in a signed 64-bit integer.
 pub(crate) const REVISION_MAX: Revision = i64::MAX as u64;
 
 impl State {
-    /// Rebuilds a state from its records. It has the same hash, answers and future outcomes as the
-    /// original.
+    /// Rebuilds a state from its records. The rebuilt state has the same hash as the original, and
+    /// gives the same answers and outcomes.
     ///
     /// # Errors
     /// [`Damaged`] if the records break an invariant, are incomplete, or have a newer format.
@@ -62,7 +62,7 @@ impl State {
 struct Restoring {
     state: State,
     records: u64,
-    /// The revision whose versions are being collected, and those versions.
+    /// The revision that is currently being read. `versions` collects its versions.
     revision: Revision,
     versions: Vec<PackedVersion>,
     /// The number of owners of each semaphore with explicitly set permits.

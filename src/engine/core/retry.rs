@@ -1,15 +1,17 @@
-//! A session's retry table: the replies to its last writes. A retry gets the first reply again, and
-//! changes nothing.
+//! A session's retry table, which stores the replies to the session's latest writes. A retry gets
+//! the stored reply, and changes nothing.
 //!
 //! Invariants:
 //!
-//! - The table covers a window of the last [`RETRY_REPLIES_MAX`] sequence numbers, up to the
-//!   highest one used. Older numbers are refused, so no request is ever applied twice.
-//! - A number in the window without a reply was never used. The exception is a session that keeps
-//!   only its last entry's replies: it skips no numbers, so all up to the highest were used.
-//! - The replies' size stays within the level's limit; see [`crate::limits::RETRY_BYTES_MAX`]. An
-//!   evicted reply is replaced with [`Refusal::ReplyNotKept`]. Its number stays, so that a retry is
-//!   never applied again.
+//! - The table covers a window of [`RETRY_REPLIES_MAX`] sequence numbers, which ends at the highest
+//!   number used. Older numbers are refused, so no request is ever applied twice.
+//! - If a number in the window has no reply, that number was never used. Attached sessions are an
+//!   exception, since they may keep only the replies from their latest log entry. They never skip a
+//!   number, so every number up to the highest has been used.
+//! - The total size of the replies stays within the level's limit; see
+//!   [`crate::limits::RETRY_BYTES_MAX`]. An evicted reply is replaced with
+//!   [`Refusal::ReplyNotKept`]. Its sequence number stays in the table, so that a retry doesn't
+//!   apply the request again.
 
 use std::sync::Arc;
 
@@ -20,7 +22,8 @@ use crate::outcome::{ClaimView, OpReply, Reply};
 use crate::refusal::Refusal;
 use crate::version::KeyVersion;
 
-/// The bytes counted for each part of a reply, in addition to its keys and values.
+/// The fixed overhead in bytes that is counted for a reply and for each item in it, in addition to
+/// keys and values.
 const PART_BYTES: usize = 128;
 
 /// The overhead per reply in [`Retries::memory`].
@@ -45,7 +48,8 @@ pub(crate) struct FirstReply {
 }
 
 impl FirstReply {
-    /// Returns the reply's size. Refusals count as 0: they are small, and can't be shortened.
+    /// Returns the reply's size. A refusal counts as 0, because it is small and evicting it would
+    /// save nothing.
     fn bytes(&self) -> usize {
         self.result.as_ref().as_ref().map_or(0, reply_bytes)
     }
@@ -60,8 +64,8 @@ impl Retries {
     /// Returns the original reply, if this request is a retry.
     ///
     /// # Errors
-    /// [`Refusal::SequenceReused`], [`Refusal::SequenceTooOld`], and [`Refusal::InvalidArgument`]
-    /// for 0.
+    /// [`Refusal::SequenceReused`] or [`Refusal::SequenceTooOld`]. [`Refusal::InvalidArgument`] if
+    /// `sequence` is 0.
     pub fn recall(&self, sequence: u64, command: u64) -> Result<Option<&FirstReply>, Refusal> {
         if sequence == 0 {
             return Err(Refusal::InvalidArgument("sequence numbers begin at 1".to_owned()));
@@ -74,8 +78,8 @@ impl Retries {
         }
     }
 
-    /// Stores a reply. Drops the replies below the window or `keeps_from`, and evicts large ones to
-    /// stay within `bytes_max`.
+    /// Stores a reply. Drops the replies whose sequence numbers are below the window or below
+    /// `keeps_from`, and evicts large replies to stay within `bytes_max`.
     pub fn remember(&mut self, sequence: u64, first: FirstReply, keeps_from: u64, bytes_max: usize) {
         debug_assert!(sequence >= self.oldest() && sequence > 0, "recall would have refused it");
         self.highest = self.highest.max(sequence);
@@ -93,8 +97,8 @@ impl Retries {
         self.replies.iter().map(|(sequence, first)| (*sequence, first))
     }
 
-    /// Restores a reply from a snapshot. Snapshots that predate the size limit may exceed it, so
-    /// this evicts too.
+    /// Restores a reply from a snapshot. Snapshots from older releases may exceed the size limit,
+    /// so this function also evicts replies.
     ///
     /// # Errors
     /// If the sequence number is outside the window, or repeated.
@@ -145,7 +149,7 @@ impl Retries {
     }
 
     /// Evicts replies until the table fits in `bytes_max`. If the newest reply alone is too large,
-    /// it is evicted. Otherwise large replies are, oldest first.
+    /// evicts that reply. Otherwise evicts large replies, oldest first.
     fn evict(&mut self, newest: u64, bytes_max: usize) {
         if self.bytes <= bytes_max {
             return;
@@ -155,7 +159,8 @@ impl Retries {
         }
         let large = self.iter().filter(|(_, first)| first.bytes() > RETRY_REPLY_BYTES_SMALL);
         let mut large: Vec<u64> = large.map(|(sequence, _)| sequence).collect();
-        // Evict the newest reply last, whatever its number: it is the most likely to be retried.
+        // Sort the reply that was just stored to the end, so that it is evicted last. Its request
+        // is the most likely to be retried.
         large.sort_by_key(|sequence| (*sequence == newest, *sequence));
         for sequence in large {
             if self.bytes <= bytes_max {
@@ -189,8 +194,8 @@ fn not_kept(reply: &Reply) -> Refusal {
     Refusal::ReplyNotKept { revision, succeeded }
 }
 
-/// Returns a reply's size for the limit. It must be the same on every machine, so it ignores memory
-/// layout.
+/// Returns the size that a reply counts towards the table's limit. The size must be the same on
+/// every machine, so it doesn't depend on memory layout.
 fn reply_bytes(reply: &Reply) -> usize {
     PART_BYTES
         + match reply {

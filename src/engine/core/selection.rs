@@ -23,13 +23,13 @@ pub enum Span {
     From(Bytes),
 }
 
-/// Which keys a range reads.
+/// Selects the keys that a range read returns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Select {
     /// A set of keys.
     Span(Span),
-    /// The direct children of a path. A child that only has deeper keys below it appears as one
-    /// entry without a value.
+    /// The direct children of a path. A child that isn't a key itself, but has keys below it,
+    /// appears as one entry without a value.
     Children(Bytes),
 }
 
@@ -50,10 +50,11 @@ pub struct Range {
     pub descending: bool,
     /// The sort order. Ties are ordered by key.
     pub sort: Sort,
-    /// Selects the entries to return. The count still includes those that it filters out.
+    /// Selects the entries to return. The answer's count still includes the entries that are
+    /// filtered out.
     pub filter: Filter,
-    /// If true, refuse the read if its entries don't fit in one answer, instead of truncating it by
-    /// size. `limit` may then be any number.
+    /// If true, a read whose entries are too large for one answer is refused instead of truncated,
+    /// and `limit` may be any number.
     pub whole: bool,
 }
 

@@ -2,10 +2,11 @@
 //!
 //! Invariants:
 //!
-//! - Every session appears once in the deadline index, and is counted once under its TTL.
-//! - A session's keys are exactly the live keys that are bound to it, claims included.
-//! - Deadlines move only forward, and are at most a TTL ahead of the clock: the clock never goes
-//!   back, and a TTL never changes.
+//! - Every session appears once in the deadline index, and is counted once in the index of TTLs.
+//! - A session's key list holds exactly the live keys that are bound to the session, including
+//!   claims.
+//! - A renewal only moves a deadline forward, and a deadline is at most one TTL ahead of the clock.
+//!   Both hold because the clock never goes back and a session's TTL never changes.
 
 use std::sync::Arc;
 
@@ -30,11 +31,11 @@ pub(crate) struct Sessions {
     pub attached: usize,
 }
 
-/// The fixed overhead per session in [`Session::memory`]. Most of it is the maps of keys and
-/// replies, which take as much memory for one item as for ten.
+/// The fixed overhead per session in [`Session::memory`]. Most of this overhead comes from the maps
+/// of keys and replies, because a map takes as much memory for one item as for ten.
 const SESSION_BYTES: usize = 1280;
 
-/// The deadline of a closed session whose last keys aren't deleted yet.
+/// The deadline that marks a session as closed while some of its keys remain to be deleted.
 pub(crate) const CLOSED_MS: u64 = 0;
 
 /// One session.
@@ -63,8 +64,8 @@ impl Session {
         self.kind == SessionKind::Attached && level >= LEVEL_TREE
     }
 
-    /// Looks up a retry like [`Retries::recall`], but also refuses a sequence number from an
-    /// earlier entry whose replies were dropped.
+    /// Looks up a retry's reply like [`Retries::recall`]. In addition, refuses a sequence number
+    /// that was used in an earlier log entry, if the replies from that entry have been dropped.
     pub fn recall(&self, sequence: u64, command: u64, level: u32) -> Result<Option<&FirstReply>, Refusal> {
         let first = self.retries.recall(sequence, command)?;
         if first.is_none() && self.keeps_last_entry(level) && sequence <= self.retries.highest {
@@ -74,8 +75,8 @@ impl Session {
         Ok(first)
     }
 
-    /// Estimates the session's memory use. Its keys aren't included: each key counts its binding to
-    /// the session itself.
+    /// Estimates the session's memory use, excluding its keys. The memory for a key's binding to
+    /// the session is counted with the key.
     fn memory(&self) -> u64 {
         (SESSION_BYTES + self.owner.len() + self.principal.len() + self.password.len()) as u64 + self.retries.memory()
     }
@@ -86,8 +87,8 @@ impl Sessions {
         self.by_id.get(&id).map(|session| &**session)
     }
 
-    /// Use this only to change a session's keys or connection. [`Self::renew`] moves deadlines, and
-    /// [`Self::retries`] changes the retry table.
+    /// Use this method only to change a session's keys or connection. To move the deadline, use
+    /// [`Self::renew`]. To change the retry table, use [`Self::retries`].
     pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.by_id.get_mut(&id).map(Arc::make_mut)
     }
@@ -141,7 +142,7 @@ impl Sessions {
         }
     }
 
-    /// Moves a live session's deadline to the clock plus its TTL, and returns the TTL.
+    /// Sets a live session's deadline to `clock_ms` plus the session's TTL, and returns the TTL.
     pub fn renew(&mut self, id: SessionId, clock_ms: u64) -> Option<u64> {
         let session = self.alive(id, clock_ms).ok()?;
         let (ttl_ms, before_ms) = (session.ttl_ms, session.deadline_ms);
@@ -188,8 +189,8 @@ impl Sessions {
         from.into_iter().flat_map(|from| self.by_id.range(from..)).map(|(id, session)| (*id, &**session))
     }
 
-    /// Checks the module's invariants, except for the keys, which the state compares with the
-    /// keyspace. O(n log n).
+    /// Checks the module's invariants in O(n log n). The sessions' key lists aren't checked here:
+    /// `State` compares them with the keyspace.
     ///
     /// # Errors
     /// A description of the broken invariant.

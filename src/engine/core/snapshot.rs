@@ -1,14 +1,14 @@
 //! Serializes the state as a sequence of records.
 //!
-//! The order is part of the format:
+//! The order of the records is part of the format:
 //!
 //! 1. One [`Header`].
 //! 2. The versions at or below the compacted revision, in key order.
-//! 3. All later versions in the order in which they were written, which preserves the order of the
+//! 3. All later versions, in the order in which they were written. This preserves the order of the
 //!    events within a revision.
 //! 4. Each session, followed by its stored replies in sequence order.
-//! 5. The explicitly set permits by name, then the claims by name and token.
-//! 6. Roles and users by name, then nodes and ends by key.
+//! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token.
+//! 6. The roles and the users, sorted by name. Then the nodes and the expiry times, sorted by key.
 //! 7. The instance id, then one [`Trailer`].
 //!
 //! Indexes, owners and counters are derived from these records. Records are plain values that the
@@ -55,20 +55,20 @@ pub enum Record {
     Role(Arc<Role>),
     /// One user. Roles precede users.
     User(Arc<User>),
-    /// A node's key, and the parts of the node that the key doesn't store.
+    /// A node's key, and the node's metadata that isn't stored with the key.
     Node(Bytes, NodeRecord),
     /// A key, and its expiry time by the state's clock in milliseconds.
     End(Bytes, u64),
     /// The cluster's instance id, if it has one.
     Instance(u64),
-    /// The last record. A sequence without it was truncated.
+    /// The last record. If it is missing, the snapshot was truncated.
     Trailer(Trailer),
 }
 
 /// The state's counters and clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
-    /// The [`FORMAT`] of the version that wrote the snapshot.
+    /// The value of [`FORMAT`] in the release that wrote the snapshot.
     pub format: u32,
     /// The newest revision.
     pub revision: Revision,
@@ -76,7 +76,7 @@ pub struct Header {
     pub compacted: Revision,
     /// The state's clock, milliseconds.
     pub clock_ms: u64,
-    /// The last number that a sequential put was given, 0 for none.
+    /// The last counter value that a sequential put used; 0 if there was no such put.
     pub sequential: u64,
     /// Running hash over everything applied.
     pub hash: u64,
@@ -158,8 +158,8 @@ pub struct Claim {
     pub claimed_wall_ms: u64,
     /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
-    /// The claim's key, if a put created it and it differs from `<name>/<session>`; otherwise
-    /// empty.
+    /// The claim's key, if a put created the claim with a key other than `<name>/<session>`;
+    /// otherwise empty.
     pub key: Bytes,
 }
 
@@ -180,8 +180,8 @@ impl State {
         self.records_with(self.level, self.instance)
     }
 
-    /// Returns the [records](Self::records) for a backup. They omit the instance id, and their
-    /// header names the [`State::backup_level`].
+    /// Returns the [records](Self::records) for a backup. They omit the instance id, and the
+    /// header's level is [`State::backup_level`].
     ///
     /// # Errors
     /// As for [`Self::records`].

@@ -26,8 +26,8 @@ impl Interval {
         self.start <= key && self.end.as_ref().is_none_or(|end| key < end)
     }
 
-    /// Whether the interval can hold no key. Check this before passing the bounds to a map's
-    /// `range`, which may panic on inverted bounds.
+    /// Whether no key can lie in the interval. Check this before passing the bounds to a map's
+    /// `range` method, which may panic if the start is greater than the end.
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
@@ -117,7 +117,8 @@ impl IntervalSet {
         true
     }
 
-    /// Adds an interval, and returns its parts that weren't in the set yet, in order.
+    /// Adds an interval. Returns, in order, the parts of the interval that weren't in the set
+    /// before.
     pub fn add(&mut self, interval: &Interval) -> Vec<Interval> {
         let (mut added, mut rest) = (Vec::new(), interval.clone());
         let up_to_start = (Bound::Unbounded, Bound::Included(&interval.start[..]));

@@ -1,13 +1,14 @@
-//! Moves replaced versions out of memory ("spilling").
+//! Moves replaced versions from memory to files. This is called spilling, and such a file is called
+//! a spill.
 //!
 //! The state keeps every version of a key since the compacted revision, but replaced versions are
-//! rarely read. The state's owner may move them to files: [`State::replaced`] gathers them, and
-//! [`State::spill`] replaces them with their positions there. Reads see no difference, and each
-//! replica spills whenever it likes: spilling isn't part of the replicated state.
+//! rarely read. [`State::replaced`] gathers such versions, the caller writes them to a spill, and
+//! [`State::spill`] then keeps only each version's file position in memory. Spilling doesn't change
+//! the result of any read, so each replica may spill at any time.
 //!
 //! Versions are spilled in the order in which they were replaced, which is also the order in which
-//! compaction discards them. So a spill is dropped as a whole, and its contents never move. Earlier
-//! clones of the state keep it alive for as long as they need it.
+//! compaction discards them. So a spill is dropped as a whole, and its contents never move. A spill
+//! stays alive as long as an earlier clone of the state needs it.
 //!
 //! [`State::replaced`]: crate::State::replaced
 //! [`State::spill`]: crate::State::spill
@@ -19,13 +20,14 @@ use std::sync::Arc;
 use crate::command::Revision;
 use crate::keyspace::PastVersion;
 
-/// Storage for spilled versions. Written bytes never change, and stay readable while this value
-/// lives.
+/// Storage for spilled versions. Written bytes never change, and stay readable until the `Spill` is
+/// dropped.
 pub trait Spill: Debug + Send + Sync {
-    /// Fills `bytes` from `offset` on. May block.
+    /// Fills `bytes` with the data that starts at `offset`. May block.
     ///
     /// # Errors
-    /// If the bytes can't be read. Reads that need them are then refused as if compacted.
+    /// If the data can't be read. A query that needs the data is then refused as if its revision
+    /// were compacted.
     fn read_at(&self, offset: u64, bytes: &mut [u8]) -> io::Result<()>;
 }
 
@@ -42,14 +44,14 @@ impl Spill for Vec<u8> {
 /// Selects the versions to spill.
 #[derive(Clone, Copy, Debug)]
 pub struct SpillLimits {
-    /// Only versions replaced up to this revision.
+    /// Spill only versions that were replaced at or before this revision.
     pub upto: Revision,
     /// Maximum number of revisions to scan.
     pub revisions_max: usize,
     /// Stop after the revision that brings the batch to this size.
     pub bytes_max: usize,
-    /// Spill only values of at least this size. The stub that replaces a value takes memory too, so
-    /// smaller ones would save little.
+    /// Spill only values of at least this size. Spilling a smaller value would save little, because
+    /// the stub that replaces it takes memory too.
     pub value_bytes_min: usize,
 }
 
@@ -77,7 +79,7 @@ impl SpillBatch {
     }
 }
 
-/// Versions that were written to a spill, and can now be dropped from memory in steps.
+/// Versions that were written to a spill, and can now be dropped from memory a few at a time.
 #[derive(Debug)]
 pub struct SpilledBatch {
     pub(crate) after: Revision,

@@ -1,10 +1,12 @@
-//! The state, which combines all parts of this crate. `apply.rs` changes it, and queries read it.
+//! The state, which combines all parts of this crate. `apply.rs` changes the state, and queries
+//! read it.
 //!
-//! Invariants beyond those of its parts:
+//! Each part has its own invariants. These invariants apply to the state as a whole:
 //!
-//! - The clock and the level never go back.
-//! - Every live key that is a claim is in its name's queue under its token, and the reverse.
-//! - Every key that is bound to a session is among that session's keys, and the reverse.
+//! - The clock and the level never decrease.
+//! - The claims in the queues are exactly the live keys that are flagged as claims. Each claim is
+//!   in the queue for its name, under its token.
+//! - A session's key list holds exactly the keys that are bound to that session.
 
 use crate::access::Rules;
 use crate::ends::Ends;
@@ -20,16 +22,16 @@ use crate::tree::records::Records;
 pub struct State {
     /// The state's clock in milliseconds. Only the entries' timestamps advance it.
     pub(crate) clock_ms: u64,
-    /// The last number given to a sequential put. All prefixes share this counter: a counter must
-    /// never go back, even when all keys of its prefix are gone, so counters per prefix could never
-    /// be freed.
+    /// The last counter value that a sequential put used. All prefixes share this one counter. A
+    /// counter per prefix could never be freed, because it must not restart even after all keys
+    /// with that prefix are deleted.
     pub(crate) sequential: u64,
     /// Running hash over everything applied.
     pub(crate) hash: u64,
     /// See [`crate::levels`].
     pub(crate) level: u32,
-    /// Distinguishes this cluster from others of the same name; 0 until its leader has chosen a
-    /// random id.
+    /// A random id that distinguishes this cluster from other clusters with the same name; 0 until
+    /// the leader has chosen the id.
     pub(crate) instance: u64,
     pub(crate) keyspace: Keyspace,
     pub(crate) sessions: Sessions,
@@ -40,12 +42,13 @@ pub struct State {
 }
 
 impl State {
-    /// The cluster's instance id; 0 until its leader has chosen one.
+    /// The cluster's instance id; 0 until the leader has chosen the id.
     pub fn instance(&self) -> u64 {
         self.instance
     }
 
-    /// The running hash over everything applied. It is equal on all replicas at equal indexes.
+    /// The running hash over everything applied. Replicas that have applied the log up to the same
+    /// index have the same hash.
     pub fn hash(&self) -> u64 {
         self.hash
     }
@@ -58,14 +61,14 @@ impl State {
         query.answer(self)
     }
 
-    /// Gathers versions to spill, in the order in which they were replaced. `None` if no new
-    /// revision is within the limits.
+    /// Gathers versions to spill, in the order in which they were replaced. Returns `None` if all
+    /// revisions within `limits` have already been handled.
     pub fn replaced(&self, limits: &SpillLimits) -> Option<SpillBatch> {
         self.keyspace.replaced(limits)
     }
 
-    /// Drops up to `versions_max` versions of the batch from memory, and returns whether more
-    /// remain. Takes a few microseconds per version.
+    /// Drops up to `versions_max` of the batch's versions from memory, and returns whether the
+    /// batch has more versions to drop. Takes a few microseconds per version.
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize) -> bool {
         self.keyspace.spill(batch, versions_max)
     }

@@ -1,7 +1,8 @@
-//! One entry while it is applied: its effects so far, and the helpers that all commands share.
+//! The context for applying one entry, and the helpers that all commands share.
 //!
-//! All effects on the state go through here, so that each is in the outcome and in the running
-//! hash, and so that keys, sessions, queues, ends and nodes change together.
+//! Every change to the state goes through this module. That ensures that each change is recorded in
+//! the outcome and in the running hash, and that keys, sessions, queues, expiry times and nodes
+//! stay consistent with each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,12 +23,12 @@ pub(crate) struct Step<'a> {
     pub state: &'a mut State,
     pub wall_ms: u64,
     pub outcome: Outcome,
-    /// Queues whose owners or whose owners' values changed.
+    /// The queues in which the set of owners, or an owner's value, changed.
     queues: BTreeSet<Bytes>,
     /// The first sequence number that each attached session used in this entry.
     pub first_numbers: BTreeMap<SessionId, u64>,
     pub digest: Digest,
-    /// Sessions whose deadline is exactly this entry's time.
+    /// The sessions whose deadline equals this entry's timestamp.
     #[cfg(madsim)]
     pub due_exactly: Vec<SessionId>,
 }
@@ -68,8 +69,8 @@ impl<'a> Step<'a> {
     }
 
     /// Ends expired sessions, oldest deadline first, then deletes expired keys. The work per entry
-    /// is limited, so that a burst of expiries never stalls the log. If some remain, the leader
-    /// proposes another entry.
+    /// is limited, so that a burst of expiries never stalls the log. If expired sessions or keys
+    /// remain, the leader proposes another entry.
     pub fn expire(&mut self) {
         let (mut sessions, mut keys) = (0, 0);
         while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {
@@ -106,7 +107,7 @@ impl<'a> Step<'a> {
         self.commit(draft);
     }
 
-    /// Returns how many times a key's deletion counts against [`DELETE_KEYS_MAX`].
+    /// Returns the weight with which deleting this key counts towards [`DELETE_KEYS_MAX`].
     fn weight(&self, key: &[u8]) -> usize {
         1 + if self.state.level >= LEVEL_LARGE_TREE { key.len() / DELETE_KEY_BYTES } else { 0 }
     }
@@ -161,7 +162,8 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Deletes a key, with its session binding, its expiry time and its record in the tree.
+    /// Deletes a key, together with its session binding, its expiry time and its record in the
+    /// tree.
     pub fn delete(&mut self, draft: &mut Draft, key: &[u8]) -> Option<PackedVersion> {
         let before = self.state.keyspace.delete(draft, key)?;
         self.unbind(before.session(), key);
@@ -193,8 +195,8 @@ impl<'a> Step<'a> {
         self.state.keyspace.revision
     }
 
-    /// Deletes a key. If it is a claim, releases it and adds its name to `queues`. The caller must
-    /// then call `settle` for each of those queues.
+    /// Deletes a key. If the key is a claim, releases the claim and adds its queue's name to
+    /// `queues`. The caller must then call `settle` for each queue in `queues`.
     pub fn delete_or_release(
         &mut self,
         draft: &mut Draft,
@@ -225,7 +227,8 @@ impl<'a> Step<'a> {
         before
     }
 
-    /// Deletes claims in the draft's revision, and grants the waiters that they blocked.
+    /// Deletes claims in the draft's revision, and grants the lock to the waiters that those claims
+    /// blocked.
     pub fn end_claims(&mut self, draft: &mut Draft, claims: &[(Bytes, Token)]) {
         let mut left = BTreeSet::new();
         for (name, token) in claims {
@@ -265,8 +268,9 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// Ends a session, and returns how much its deleted keys count against `DELETE_KEYS_MAX`. If an
-    /// attached session has too many keys for one entry, deletes only some and keeps the session.
+    /// Ends a session, and returns the weight with which its deleted keys count towards
+    /// `DELETE_KEYS_MAX`. If an attached session has too many keys for one entry, deletes only some
+    /// of the keys, and doesn't end the session yet.
     pub fn end_session_or_part(&mut self, id: SessionId) -> usize {
         let session = self.state.sessions.get(id).filter(|session| session.kind == SessionKind::Attached);
         let Some(session) = session.filter(|_| self.state.level >= LEVEL_LARGE_TREE) else {
@@ -293,7 +297,7 @@ impl<'a> Step<'a> {
         weight
     }
 
-    /// Ends a session, deletes its keys in one revision, and returns their number.
+    /// Ends a session, deletes its keys in one revision, and returns the number of deleted keys.
     fn end_session(&mut self, id: SessionId) -> usize {
         let Some(session) = self.state.sessions.get(id) else {
             return 0;

@@ -24,8 +24,8 @@ impl State {
         self.verify_claims()
     }
 
-    /// Checks that only live keys without a session have expiry times, and that exactly the
-    /// expiring nodes do.
+    /// Checks that only live keys without a session have expiry times, and that a node has an
+    /// expiry time exactly if its record says that it expires.
     fn verify_ends(&self) -> Result<(), String> {
         let node_ends = |key: &[u8]| self.nodes.get(key).is_some_and(|node| node.ends_after_ms().is_some());
         for (key, _) in self.ends.iter() {
@@ -40,7 +40,7 @@ impl State {
         }
     }
 
-    /// Checks that every key bound to a session is among that session's keys, and the reverse.
+    /// Checks that each session's key list holds exactly the keys that are bound to that session.
     fn verify_bindings(&self) -> Result<(), String> {
         let mut bound = 0;
         for version in self.keyspace.live() {
@@ -57,7 +57,8 @@ impl State {
         Ok(())
     }
 
-    /// Checks that every live claim key is in its name's queue under its token, and the reverse.
+    /// Checks that the claims in the queues are exactly the live keys that are flagged as claims,
+    /// with matching names and tokens.
     fn verify_claims(&self) -> Result<(), String> {
         let mut claims = 0;
         for version in self.keyspace.live().filter(|version| version.is_claim()) {

@@ -1,23 +1,23 @@
 //! One version of one key, as it appears in replies, events and snapshots. The state itself stores
-//! versions packed.
+//! versions in a packed form.
 
 use bytes::Bytes;
 
 use crate::command::{Revision, SessionId};
 
-/// One version of one key, tombstones included. `B` is the type of key and value: owned by default,
-/// or borrowed from a packed version.
+/// One version of one key, which may be a tombstone. `B` is the type of the key and the value:
+/// either owned bytes (the default), or a slice borrowed from a packed version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyVersion<B = Bytes> {
     /// The key.
     pub key: B,
-    /// The value; empty for a tombstone, and where only keys were asked for.
+    /// The value. Empty for a tombstone, or if the read asked only for keys.
     pub value: B,
     /// Revision of creation; 0 for a tombstone.
     pub create_revision: Revision,
     /// Revision of this version.
     pub mod_revision: Revision,
-    /// The key's version number: 1 when it is created, 0 for a tombstone.
+    /// The key's version number, which starts at 1 when the key is created. 0 for a tombstone.
     pub version: u64,
     /// The session that the key is bound to.
     pub session: Option<SessionId>,
@@ -30,7 +30,7 @@ pub struct KeyVersion<B = Bytes> {
 }
 
 impl<B> KeyVersion<B> {
-    /// Returns the same version with another key and value type.
+    /// Returns this version with its key and value replaced, possibly by bytes of another type.
     pub(crate) fn with_bytes<C>(self, key: C, value: C) -> KeyVersion<C> {
         let Self { create_revision, mod_revision, version, session, wall_ms, claim, deleted, .. } = self;
         KeyVersion { key, value, create_revision, mod_revision, version, session, wall_ms, claim, deleted }

@@ -23,16 +23,17 @@ use super::{
     types::{Addresses, LogId, TypeConfig},
 };
 
-/// Maximum replication lag, in entries, at which a learner may be promoted. It catches up on that
-/// many within a heartbeat or two.
+/// Maximum replication lag, in entries, at which a learner may be promoted. A learner catches up on
+/// that many entries within a heartbeat or two.
 const PROMOTION_LAG_MAX: u64 = 1000;
 /// How long a newly added learner may take to receive its first entries.
 const FIRST_ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
 /// The polling interval while waiting for a new learner's first entries.
 const POLL_EVERY: Duration = Duration::from_millis(20);
-/// The leader finishes a half-done voter change if it sees the change at two checks this far apart.
+/// The interval between the leader's checks for a half-done voter change. If two consecutive checks
+/// see the same change, the leader finishes that change.
 const UNFINISHED_AFTER: Duration = Duration::from_secs(1);
-/// The highest node id. Ids must stay positive in signed 64-bit formats.
+/// The highest node id. Ids must stay positive when stored as signed 64-bit integers.
 const NODE_ID_MAX: u64 = i64::MAX as u64;
 
 type Change = ChangeMembers<u64, Addresses>;
@@ -128,7 +129,8 @@ impl Administrator {
         check_addresses(&member, &self.members())?;
         expect_itself(&self.pool, &member).await?;
         let addresses = Addresses { client: member.client_address, peer: member.peer_address, promote: false };
-        // Require an unchanged configuration: a member added meanwhile could have the same address.
+        // Make the change only if the configuration is still the same: a member that was added
+        // meanwhile could have the same address.
         self.change_of(configuration, ChangeMembers::AddNodes(BTreeMap::from([(member.id, addresses)]))).await
     }
 
@@ -148,11 +150,12 @@ impl Administrator {
     }
 
     /// Checks that a learner answers and has caught up. Promoting a dead or nonexistent learner
-    /// could put a quorum permanently out of reach.
+    /// could leave the cluster permanently without a quorum.
     async fn expect_follows(&self, id: u64) -> Result<(), AdminError> {
         let silent = self.ask(&BTreeSet::from([id]), 1).await.is_empty();
         if !silent {
-            // Wait, so that a caller can add a learner and promote it straight away.
+            // Wait for the learner's first entries, so that a caller can add a learner and promote
+            // it straight away.
             let _ = Runtime::timeout(FIRST_ENTRIES_TIMEOUT, self.first_entries(id)).await;
         }
         let lag = self.lag(id);
@@ -178,7 +181,8 @@ impl Administrator {
         Lag { entries, has_acknowledged: matched.is_some() }
     }
 
-    /// On the leader, returns a member's match index: the last entry that it is known to have.
+    /// On the leader, returns a member's match index: the index of the last entry that the member
+    /// is known to have.
     pub fn matched(&self, id: u64) -> Option<u64> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
@@ -201,8 +205,8 @@ impl Administrator {
             self.expect_majority(id, &left).await?;
         }
         if id == *self.raft.node_id() {
-            // Transfer leadership first. The new leader removes this node like any follower, so the
-            // cluster lacks a leader only during the transfer.
+            // Transfer leadership first. The new leader then removes this node as it would remove
+            // any follower, so the cluster is without a leader only during the transfer.
             let successor = self.successor(&left, self.patience).await;
             self.expect_leader()?;
             match successor {
@@ -211,12 +215,13 @@ impl Administrator {
                 Err(_) => {}
             }
         }
-        // Require an unchanged configuration, or the majority check above would be out of date.
+        // Make the change only if the configuration is still the same. Otherwise the majority check
+        // above would be out of date.
         self.change_of(configuration, ChangeMembers::RemoveVoters(BTreeSet::from([id]))).await
     }
 
-    /// Returns the newest configuration's log id, and the voters other than `id` after any change
-    /// in progress.
+    /// Returns the newest configuration's log id, and its voters without `id`. If a change is in
+    /// progress, the voters are those after the change.
     fn voters_without(&self, id: u64) -> (Option<LogId>, BTreeSet<u64>) {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -225,7 +230,7 @@ impl Administrator {
         (*configuration.log_id(), voters.into_iter().filter(|voter| *voter != id).collect())
     }
 
-    /// Checks that a majority of the remaining voters answers now.
+    /// Checks that a majority of the remaining voters is reachable now.
     async fn expect_majority(&self, id: u64, left: &BTreeSet<u64>) -> Result<(), AdminError> {
         let needed = left.len() / 2 + 1;
         let answer = self.ask(left, needed).await;
@@ -238,19 +243,20 @@ impl Administrator {
     }
 
     /// Sends a heartbeat to all members, and waits up to [`Administrator::patience`] until `enough`
-    /// of the members in `these` have answered. Returns those that answered; this node always
-    /// counts as answering. Earlier answers don't count, because a member may have died since.
-    /// Cancel safe.
+    /// of the members in `these` have answered. Returns the members in `these` that answered. This
+    /// node always counts as having answered. Answers to earlier messages don't count, because a
+    /// member may have died since. Cancel safe.
     async fn ask(&self, these: &BTreeSet<u64>, enough: usize) -> BTreeSet<u64> {
         let asked = Instant::now();
         let answer = || &self.acknowledged(|sent| sent >= asked) & these;
         let mut metrics = self.raft.metrics();
-        // Don't wait for the next regular heartbeat. This fails only if raft has stopped.
+        // Send a heartbeat now instead of waiting for the next regular one. The call fails only if
+        // raft has stopped.
         let _ = self.raft.trigger().heartbeat().await;
         let waiting = async {
             loop {
-                // Mark the metrics as seen before reading them, so that a change in between ends
-                // the wait.
+                // Mark the metrics as seen before reading them, so that `changed` can't miss an
+                // update that arrives after the read.
                 drop(metrics.borrow_and_update());
                 if answer().len() >= enough || self.expect_leader().is_err() || metrics.changed().await.is_err() {
                     return;
@@ -261,8 +267,8 @@ impl Administrator {
         answer()
     }
 
-    /// On the leader, returns this node, and each member whose newest acknowledged message was sent
-    /// at a time for which `at` returns true.
+    /// On the leader, returns this node's id and the id of each member that passes the test `at`.
+    /// The test is given the send time of the newest message that the member has acknowledged.
     pub fn acknowledged(&self, at: impl Fn(Instant) -> bool) -> BTreeSet<u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -271,12 +277,12 @@ impl Administrator {
         others.chain([*self.raft.node_id()]).collect()
     }
 
-    /// Finishes abandoned voter changes, until the node stops.
+    /// Finishes abandoned voter changes. Runs until the node stops.
     ///
-    /// Between its two steps, a change needs majorities of both the old and the new voters. The
-    /// leader that began it may step down or die before the second step. The next leader would then
-    /// stay in the joint configuration for ever, which tolerates fewer failures than either set of
-    /// voters.
+    /// A voter change has two steps. Between the steps, the cluster is in a joint configuration,
+    /// which needs majorities of both the old and the new voters and so tolerates fewer failures.
+    /// If the leader steps down or dies before the second step, the cluster would stay in the joint
+    /// configuration for ever without this task.
     pub async fn finish_changes(self) {
         let mut before = None;
         loop {
@@ -288,7 +294,8 @@ impl Administrator {
             let unfinished = self.unfinished();
             if unfinished.is_some() && unfinished == before {
                 tracing::info!(?unfinished, "finishing an interrupted change of voters");
-                // Adding no voters completes the unfinished change, and keeps its target voters.
+                // A change that adds an empty set of voters makes openraft complete the unfinished
+                // change, with the voters that it intended.
                 match self.change(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => {
                         #[cfg(madsim)]
@@ -301,7 +308,8 @@ impl Administrator {
         }
     }
 
-    /// On the leader, returns the log id of the current configuration if it is a joint one.
+    /// On the leader, returns the log id of the current configuration, if that is a joint
+    /// configuration.
     fn unfinished(&self) -> Option<LogId> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -313,8 +321,8 @@ impl Administrator {
         self.change_of(None, change).await
     }
 
-    /// Changes the membership. If `configuration` is given, it must be the log id of the current
-    /// one.
+    /// Changes the membership. If `configuration` is given, the change is made only if the current
+    /// configuration has that log id.
     async fn change_of(&self, configuration: Option<LogId>, change: Change) -> Result<(), AdminError> {
         #[cfg(madsim)]
         ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::MembersProposed);
@@ -322,9 +330,9 @@ impl Administrator {
         let changing = self.raft.change_membership_if(change, false, unchanged);
         match Runtime::timeout(self.timeout, changing).await {
             Ok(Ok(_)) => Ok(()),
-            // A mismatch for our own log id means that another change came first. A mismatch for
-            // any other id comes from openraft's check between the two steps, when our change is
-            // half done.
+            // If `expected` is the log id that we passed, another change came first and ours didn't
+            // begin. Any other `expected` comes from openraft's own check between the two steps,
+            // and means that our change is half done.
             Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(
                 PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
             )))) if expected == configuration => Err(AdminError::Busy),
@@ -334,7 +342,7 @@ impl Administrator {
     }
 
     /// Transfers leadership. The result names the new leader, because the caller may not have heard
-    /// of it yet.
+    /// from that leader yet.
     async fn transfer(&self, id: u64) -> Result<AdminDone, AdminError> {
         let me = *self.raft.node_id();
         let voters = self.voters();
@@ -360,7 +368,8 @@ impl Administrator {
         }
     }
 
-    /// Hands leadership over, waits for another node to lead and returns its id; `None` on timeout.
+    /// Hands leadership over, and waits until another node is the leader. Returns that node's id,
+    /// or `None` on timeout.
     async fn hand_to(&self, successor_id: u64) -> Result<Option<u64>, AdminError> {
         self.raft.trigger().transfer_leader(successor_id).await.map_err(|_| AdminError::Stopped)?;
         match Runtime::timeout(self.timeout, self.led_by_another(*self.raft.node_id())).await {
@@ -370,18 +379,19 @@ impl Administrator {
         }
     }
 
-    /// Begins to hand leadership to another voter. From then on this node proposes nothing more in
-    /// its term.
+    /// Begins to hand leadership to another voter. From then on, this node proposes no more entries
+    /// in the current term.
     ///
     /// # Errors
-    /// The reasons why no voter can take over within `patience`; this node remains leader. The list
-    /// is empty if there is no other voter, or raft has stopped.
+    /// If no voter can take over within `patience`, this node remains leader, and the error lists
+    /// the reasons. The list is empty if there is no other voter, or if raft has stopped.
     pub async fn give_away(&self, patience: Duration) -> Result<(), Vec<Ineligible>> {
         let successor = self.successor(&self.voters(), patience).await?;
         self.raft.trigger().transfer_leader(successor).await.map_err(|_| Vec::new())
     }
 
-    /// Waits until another node leads. `None` if raft stops. Cancel safe.
+    /// Waits until another node is the leader, and returns its id. Returns `None` if raft stops.
+    /// Cancel safe.
     pub fn led_by_another(&self, me: u64) -> impl Future<Output = Option<u64>> + Send {
         let mut metrics = self.raft.server_metrics();
         async move {

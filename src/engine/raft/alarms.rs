@@ -1,4 +1,4 @@
-//! Keeps this member's alarms, and logs each one when it begins and ends.
+//! Tracks this member's alarms, and logs when each alarm begins and ends.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +9,8 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_consensus::{Alarm, AlarmKind};
 
-/// The alarms, by their kind and the member that they concern. Clones share their state.
+/// The raised alarms, keyed by alarm kind and by the member that the alarm is about. Clones share
+/// their state.
 #[derive(Clone, Default)]
 pub struct Alarms {
     raised: Arc<Mutex<BTreeMap<(AlarmKind, u64), Raised>>>,
@@ -21,13 +22,14 @@ struct Raised {
 }
 
 impl Alarms {
-    /// Raises an alarm until it is cleared. An alarm that is already raised keeps its start time.
+    /// Raises an alarm, which lasts until it is cleared. An alarm that is already raised keeps its
+    /// start time.
     pub fn raise(&self, member: u64, alarm: Alarm) {
         self.insert(member, alarm, None);
     }
 
-    /// Raises an alarm about a single event. The alarm ends after `lasts`, unless the event
-    /// repeats.
+    /// Raises an alarm about a single event. The alarm ends after the duration `lasts`, unless the
+    /// event repeats.
     pub fn raise_for(&self, lasts: Duration, member: u64, alarm: Alarm) {
         self.insert(member, alarm, Some(Instant::now() + lasts));
     }
@@ -68,7 +70,7 @@ pub fn alarm(kind: AlarmKind, message: String) -> Alarm {
     Alarm { kind, message, since: SystemTime::now() }
 }
 
-/// Names members for a message: "member 2", or "members 2, 3".
+/// Formats member ids for a message: "member 2", or "members 2, 3".
 pub fn named<'a>(ids: impl IntoIterator<Item = &'a u64>) -> String {
     let ids: Vec<String> = ids.into_iter().map(u64::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "member" } else { "members" }, ids.join(", "))

@@ -1,8 +1,8 @@
-//! Checks a whole data directory without a server: its identity, log, marks and snapshots.
+//! Checks a data directory offline: its identity, log, marks and snapshots.
 //!
-//! Nothing in the directory is changed. sled writes when it opens, so the log is copied, and the
-//! copy is opened. The check continues after it finds damage, and reads everything that is
-//! readable. The server reaches its verdict with the same code.
+//! The check changes nothing in the directory. sled writes to a database when opening it, so the
+//! check opens a copy of the log. After finding damage, the check continues and reads everything
+//! that is readable. The server uses the same code to decide whether it may start on a directory.
 
 use std::{
     fs::{self, File, TryLockError},
@@ -24,16 +24,16 @@ use super::{
     snapshots::{SUFFIX, format},
 };
 
-/// Advice for a directory that a server refuses.
+/// Advice for a directory on which a server refuses to start.
 pub const REPLACE: &str = crate::errors::REMEDY;
-/// Advice for a damaged snapshot when another one is intact.
+/// Advice for a damaged snapshot when another snapshot is intact.
 const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and renames this file when it \
                      writes the next snapshot. Check the disk";
 /// Advice for a quarantined member's directory.
 const QUARANTINE: &str = "move the directory away, and start the member with an empty one. Keep this one: it may hold \
                           acknowledged writes that the cluster has lost";
 
-/// Why nothing could be checked. The message says what to do.
+/// The reason why the check couldn't run. The error's message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum CheckError {
     /// The path isn't a data directory.
@@ -41,7 +41,7 @@ pub enum CheckError {
     NotData {
         /// The path to check.
         path: PathBuf,
-        /// The missing part.
+        /// The part of a data directory that is missing.
         what: String,
     },
     /// A running server has the directory open.
@@ -117,10 +117,11 @@ pub struct Report {
     pub purged_index: u64,
     /// The intact snapshots, oldest first.
     pub snapshots: Vec<Snapshot>,
-    /// Whether a server would refuse to start on this directory. A quarantine doesn't prevent a
-    /// start, and neither does a damaged snapshot that the server doesn't need.
+    /// Whether a server would refuse to start on this directory. A server still starts if the
+    /// member is quarantined, or if the only damage is in a snapshot that the server doesn't need.
     pub refused: bool,
-    /// The member is quarantined. A server starts on this directory, but neither serves nor votes.
+    /// Whether the member is quarantined. If so, a server starts on this directory, but neither
+    /// serves clients nor votes.
     pub quarantined: bool,
     /// The damage found.
     pub damage: Vec<Damage>,
@@ -129,10 +130,10 @@ pub struct Report {
 /// Checks a data directory. The log is copied into the directory `copies`. This call blocks.
 ///
 /// # Errors
-/// See [`CheckError`]. Damage isn't an error: it is in the report.
+/// See [`CheckError`]. Damage is listed in the report, not returned as an error.
 ///
 /// # Panics
-/// sled panics on some kinds of damage. Call this in a process of its own.
+/// sled panics on some kinds of damage. Call this function in a separate process.
 pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
     examine(directory, copies).map(|examined| examined.report)
 }
@@ -143,12 +144,12 @@ pub(crate) struct Examined {
     pub report: Report,
     /// The open copy of the log; `None` if the log is damaged.
     pub log: Option<DiskEngine>,
-    /// The directory's lock, which keeps servers from starting on it.
+    /// The directory's lock file, which keeps servers from starting on the directory.
     pub lock: Option<File>,
 }
 
-/// Checks a directory like [`check`], and also returns its lock and the open log, for a caller that
-/// reads the data afterwards.
+/// Checks a directory like [`check`]. Also returns the directory's lock and the open log, for a
+/// caller that reads the data afterwards.
 pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
     let own = contents(directory)?;
     let lock = lock(directory)?;
@@ -187,7 +188,7 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
     Ok(Examined { report, log: log.ok().map(|(engine, ..)| engine), lock })
 }
 
-/// Lists the names that a member created in the directory.
+/// Returns the names of the files and subdirectories that a member created in the directory.
 fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     let not_data = |what: &str| CheckError::NotData { path: directory.to_owned(), what: what.to_owned() };
     match directory::contents(directory) {
@@ -200,7 +201,8 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     }
 }
 
-/// Converts an error about the log's temporary copy into a flaw that names the original files.
+/// Converts an error about the log's temporary copy into a `Flaw` that names the original file
+/// instead of the copy.
 fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
     let (copy, log) = (copies.join("log"), directory.join("log"));
     let flaw = Flaw::of(error, &log.join("db")).unwrap_or_else(|| Flaw::new(&log.join("db"), &error.to_string()));
@@ -208,8 +210,8 @@ fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
     Flaw { file: rename(flaw.file.display().to_string()).into(), what: rename(flaw.what) }
 }
 
-/// Locks the directory so that no server starts during the check. Never creates the lock file:
-/// without one, no server can be running.
+/// Locks the directory so that no server starts during the check. Never creates the lock file: if
+/// that file doesn't exist, no server can be running.
 fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     let path = directory.join(directory::LOCK);
     let file = match File::open(&path) {
@@ -223,7 +225,7 @@ fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     }
 }
 
-/// Copies those of the log's files that exist, and returns their total size in bytes.
+/// Copies the log's files, skipping any that don't exist. Returns their total size in bytes.
 fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
     let mut bytes = 0;
     for name in ["log", "log.tail", "log.synced"] {
@@ -250,7 +252,8 @@ fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
 }
 
 fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
-    // Unlike `fs::copy`, this leaves the copy of a read-only file writable.
+    // Don't use `fs::copy`: it preserves permissions, and the copy must be writable even if the
+    // original is read-only.
     let copied = File::open(from).and_then(|mut input| io::copy(&mut input, &mut File::create(to)?));
     copied.map_err(|error| CheckError::of(from, error))
 }
@@ -276,7 +279,8 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<
     Ok((engine, identity, scan))
 }
 
-/// Adds the intact snapshots to the report, and returns the flaws of the others, oldest first.
+/// Adds the intact snapshots to the report, and returns the flaws of the damaged snapshots, oldest
+/// first.
 fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
     let place = directory.join("snapshots");
     let at = |error| CheckError::of(&place, error);

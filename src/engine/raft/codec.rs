@@ -116,8 +116,8 @@ pub fn record_from(message: pb::LogRecord) -> Result<LogEntry, DecodeError> {
     let log_id = log_id_from(&message.log_id.ok_or(DecodeError::Missing("log id"))?);
     let payload = match message.payload.ok_or(DecodeError::Missing("payload"))? {
         pb::log_record::Payload::Blank(_) => EntryPayload::Blank,
-        // Copy the bytes. They may share a buffer with many messages, which the log's cache would
-        // keep alive for a long time.
+        // Copy the bytes. They may be a slice of a buffer that holds many messages, and the log's
+        // cache would keep that whole buffer alive for a long time.
         pb::log_record::Payload::Entry(bytes) => {
             EntryPayload::Normal(Proposal::from_bytes(Bytes::copy_from_slice(&bytes))?)
         }

@@ -1,8 +1,10 @@
-//! Decides, in one place, whether this node may lead or be elected. A full or stalled disk rules
-//! out both. The node also may not lead while no majority answers it.
+//! Decides whether this node may act as leader, and whether it may stand for election. With a full
+//! or stalled disk, the node may do neither. The node also may not act as leader while it can't
+//! reach a majority.
 //!
-//! The rest of the server doesn't treat an ineligible leader as leader. The cluster's clock then
-//! stops, so that no session loses its lease to a disk or network fault.
+//! If this node is Raft's leader but isn't eligible, the rest of the server doesn't treat it as
+//! leader. The cluster's clock then stops, so that no session expires because of a disk or network
+//! fault.
 
 use std::{pin::pin, sync::Arc};
 
@@ -33,9 +35,11 @@ struct Inner {
     stall: Stall,
     quorum: Quorum,
     heard: LeaderContact,
-    /// Held while updating raft, so that the last update reflects the current state.
+    /// Held while enabling or disabling raft's elections, so that an outdated decision can't
+    /// overwrite a newer one.
     updating: Mutex<()>,
-    /// The term in which this node began to give up leadership. It does so once per term.
+    /// The term in which this node began to give up leadership. The node does that at most once per
+    /// term.
     given_up: Mutex<Option<u64>>,
 }
 
@@ -57,7 +61,7 @@ impl Eligibility {
         &self.inner.administrator.raft
     }
 
-    /// Whether this node may act as leader when raft makes it one.
+    /// Whether this node may act as leader if raft elects it.
     pub fn may_lead(&self) -> bool {
         !self.inner.free_space.is_full() && !self.inner.stall.is_aside() && !self.inner.quorum.is_silent()
     }
@@ -72,13 +76,15 @@ impl Eligibility {
         !self.inner.free_space.is_full() && !self.inner.stall.is_unsteady()
     }
 
-    /// While the disk is stalled, returns the leader whose messages have arrived since. Raft
-    /// doesn't know that leader yet, because it still waits for the vote to be saved.
+    /// While the disk is stalled, returns the leader that has sent this node messages since the
+    /// stall began. Raft doesn't report that leader yet, because Raft is still waiting for the disk
+    /// to save the vote.
     pub fn leader_heard_during_stall(&self) -> Option<u64> {
         if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
     }
 
-    /// Enables or disables raft's elections. Call it whenever eligibility changes.
+    /// Enables or disables raft's elections on this node. Call this method whenever eligibility
+    /// changes.
     pub fn review(&self) {
         let _updating = self.inner.updating.lock();
         self.raft().runtime_config().elect(self.may_stand());
@@ -93,14 +99,15 @@ impl Eligibility {
         }
     }
 
-    /// Calls `check` now, and again whenever eligibility may have changed, until it returns a
+    /// Calls `check` now, and again whenever eligibility may have changed, until `check` returns a
     /// value. Cancel safe.
     pub async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
             let (mut free_space, mut stall) = (pin!(self.inner.free_space.changed()), pin!(self.inner.stall.changed()));
             let (mut quorum, mut heard) = (pin!(self.inner.quorum.changed()), pin!(self.inner.heard.changed()));
             for changed in [&mut free_space, &mut stall, &mut quorum, &mut heard] {
-                // Register before the check, so that no change in between is missed.
+                // Register for notifications before calling `check`, so that a change right after
+                // the call isn't missed.
                 changed.as_mut().enable();
             }
             if let Some(found) = check() {
@@ -116,9 +123,9 @@ impl Eligibility {
         }
     }
 
-    /// Starts a leadership transfer to any eligible voter, at most once per term, and returns at
-    /// once. If no voter is eligible, this node stays leader: it may recover, or a later call may
-    /// try again.
+    /// Starts a leadership transfer to any eligible voter, and returns without waiting. Starts at
+    /// most one transfer per term. If no voter is eligible, this node stays leader, and a later
+    /// call may try again unless the node has recovered.
     pub fn give_up_leading(&self) {
         let term = {
             let metrics = self.raft().server_metrics();
@@ -164,7 +171,8 @@ impl StallObserver for Eligibility {
     }
 
     fn stalled(&self) {
-        // Forget the last leader: only messages that arrive after the stall count.
+        // Forget the last known leader: only messages that arrive after the stall began should
+        // count.
         self.inner.heard.forget();
         self.review();
     }

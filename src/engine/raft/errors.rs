@@ -1,15 +1,16 @@
-//! Errors of starting a node and of bootstrapping a cluster.
+//! The errors that can occur when starting a node or bootstrapping a cluster.
 
 use std::path::PathBuf;
 
 use super::failure::is_full;
 
-/// The advice in errors about a damaged disk: the possible loss, and the operator's next step.
+/// The advice that is included in errors about a damaged disk. It explains what may be lost, and
+/// what the operator should do next.
 pub const REMEDY: &str = "This member may have lost writes that it acknowledged, so it doesn't start. Move its data \
     directory away, and start it with an empty one: the others send it everything, and nothing is lost if a majority kept \
     its disks. Otherwise run `ringfenced restore` with a backup, or with the data directory of a member that survived";
 
-/// Why a node doesn't start. The message says what to do.
+/// The reason why a node can't start. The error's message tells the operator what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The settings are inconsistent.
@@ -78,7 +79,7 @@ pub enum StartError {
     /// The data on disk is corrupt or inconsistent.
     #[error("{place}: {what}. {REMEDY}")]
     Damaged {
-        /// The location of the damage: a tree and index, or a file.
+        /// The location of the damage: either a file, or a database tree and a log index.
         place: String,
         /// A description of the damage.
         what: String,
@@ -112,7 +113,7 @@ pub enum BootstrapError {
     /// The node is stopping or has failed.
     #[error("the node has stopped")]
     Stopped,
-    /// The outcome is unknown. Bootstrap again.
+    /// It is unknown whether the bootstrap succeeded. The caller should try again.
     #[error("bootstrapping did not complete: {0}")]
     Unknown(String),
 }

@@ -1,4 +1,4 @@
-//! Records the fatal error that stops a node. It is set once and never cleared.
+//! Records the fatal error that stops a node. The error is set once and never cleared.
 
 use std::{io, sync::OnceLock};
 
@@ -9,12 +9,12 @@ use tokio::sync::Notify;
 pub struct Ending {
     /// The message for the operator.
     pub message: String,
-    /// The disk is full. It holds all acknowledged data, and the node can restart once space is
-    /// free.
+    /// Whether the cause is a full disk. If so, the disk still holds all acknowledged data, and the
+    /// node can restart once space is free.
     pub full: bool,
 }
 
-/// Holds the node's first fatal error, and wakes the tasks that wait for it.
+/// Holds the node's first fatal error, and wakes the tasks that are waiting for the node to fail.
 #[derive(Debug, Default)]
 pub struct Failure {
     ending: OnceLock<Ending>,

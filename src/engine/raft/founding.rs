@@ -1,13 +1,16 @@
-//! Distinguishes a new cluster from an existing one in which this member lost its disk.
+//! Founds a new cluster, after making sure that the cluster doesn't already exist. A *founder* is
+//! one of the cluster's initial members.
 //!
-//! A founder with an empty disk can't decide that alone. If it founded the cluster again, it could
-//! form a majority with another empty member, or with one that missed the last writes, and lose
-//! acknowledged writes. So it asks all other founders. The cluster is new only if none of them
-//! takes part in a cluster.
+//! A founder with an empty disk can't tell by itself whether the cluster is new, or whether it has
+//! lost its data. If it founded an existing cluster again, it could form a majority with another
+//! empty member, or with a member that missed the last writes. Acknowledged writes would then be
+//! lost. So the founder asks all other founders. The cluster is new only if no founder is already
+//! taking part in Raft.
 //!
-//! Founding has two steps: each founder writes the first entry, and takes part only when all of
-//! them have. Otherwise a member that saw another take part would wait for a leader that can't be
-//! elected.
+//! Founding has two steps. First, each founder writes the first log entry. Second, once all
+//! founders have written that entry, they begin to take part in Raft. If one founder took part
+//! earlier, a founder that is still empty would conclude that the cluster exists, and would wait
+//! for a leader that can't be elected.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,23 +35,26 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The longer pause between rounds, used once the member is waiting for an operator or for the
 /// leader.
 const LONG_PAUSE: Duration = Duration::from_millis(500);
-/// The number of rounds for which a founder's silence counts as a normal startup delay.
+/// For this many rounds of status requests, a founder that doesn't answer is assumed to be still
+/// starting up.
 const PATIENT_ROUNDS: u32 = 40;
 
-/// Founds a cluster together with others.
+/// Founds a cluster together with the other founders.
 pub struct Founder {
     /// This member's raft.
     pub raft: Raft,
-    /// The connections to the others.
+    /// The connections to the other members.
     pub pool: Pool,
     /// Whether this member takes part in Raft yet.
     pub participation: Participation,
-    /// All founders, including this one.
+    /// All founders, including this member.
     pub founders: BTreeMap<u64, Addresses>,
-    /// How long a sole founder first listens for a leader. Its cluster may have grown since
-    /// founding; if the member then lost its disk, it knows no other member to ask.
+    /// How long the only founder of a cluster waits to hear from a leader before founding. The
+    /// cluster may already exist and have grown. If the founder has lost its disk, it doesn't know
+    /// the added members and can't ask them.
     pub listens: Duration,
-    /// Founders that never ran, according to the operator. The member doesn't wait for them.
+    /// The founders that have never run, according to the operator. This member doesn't wait for
+    /// those founders.
     pub without: BTreeSet<u64>,
     /// The timeout of one status request.
     pub patience: Duration,
@@ -59,7 +65,7 @@ pub struct Founder {
 /// A founder's next step.
 #[derive(Debug, PartialEq, Eq)]
 enum Next {
-    /// Write the first entry of a new cluster.
+    /// Found a new cluster, by writing its first log entry.
     Found,
     /// Take part in raft.
     TakePart,
@@ -71,9 +77,9 @@ enum Next {
     AwaitFounders,
 }
 
-/// Chooses the next step. `own` is this founder's stage, and `was_contacted` says whether an
-/// existing cluster has called it. `others` holds the other founders' stages, with `None` for no
-/// answer.
+/// Chooses the next step. `own` is this founder's stage, and `was_contacted` says whether a member
+/// of an existing cluster has contacted this founder. `others` holds the other founders' stages,
+/// with `None` for a founder that didn't answer.
 fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) -> Next {
     #[cfg(madsim)]
     let was_contacted = was_contacted && !ringfence_probes::plant!(CalledFounderFounds);
@@ -91,8 +97,8 @@ fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) 
 }
 
 impl Founder {
-    /// Founds the cluster, or discovers that it already exists. Ends when this member takes part,
-    /// or stops.
+    /// Founds the cluster, or discovers that the cluster already exists. Returns when this member
+    /// takes part in Raft, or when the node stops.
     pub async fn run(self) {
         if self.founders.len() == 1 && self.participation.stage() == Stage::Blank {
             Runtime::sleep(self.listens).await;
@@ -163,8 +169,8 @@ impl Founder {
         }
     }
 
-    /// Makes the founder with the lowest id start an election as soon as a majority can vote,
-    /// instead of waiting for its election timeout.
+    /// If this member is the founder with the lowest id, starts an election as soon as a majority
+    /// can vote. This avoids waiting for the election timeout.
     async fn elect_first(&self, others: &BTreeMap<u64, Option<Stage>>) {
         if self.founders.keys().next() != Some(self.raft.node_id()) || others.is_empty() {
             return;
@@ -212,8 +218,9 @@ impl Founder {
                 self.names(&silent)
             )
         };
-        // If a member that isn't listed has called this one, name it in the message. It may be a
-        // forgotten member of an earlier cluster, which the operator must find.
+        // If a member that isn't a founder has contacted this member, name that sender in the
+        // message. The sender may be a forgotten member of an earlier cluster, which the operator
+        // must find.
         let is_unlisted = |id: &u64| !self.founders.contains_key(id);
         let caller = self
             .participation
@@ -260,8 +267,8 @@ mod tests {
                 };
                 assert_eq!(is_founding, !exists && !silent, "{others:?}");
                 assert_eq!(next(Stage::Blank, true, &others), Next::AwaitReadmission, "a cluster has called it");
-                // A member with the first entry takes part once all have it, or once another member
-                // takes part.
+                // A founder that has written the first entry takes part in Raft once all founders
+                // have written that entry, or once another founder takes part.
                 let takes_part = next(Stage::Founding, false, &others) == Next::TakePart;
                 assert_eq!(takes_part, exists || (!silent && !blank), "{others:?}");
             }

@@ -1,9 +1,11 @@
-//! Monitors free disk space, so that a node can act before it runs out.
+//! Monitors free disk space, so that a node can act before the disk is full.
 //!
-//! A write that runs out of space disables the log until it is reopened, because the engine can't
-//! tell how much reached the disk. So the node keeps a reserve. Below it, the node refuses entries
-//! and snapshots, doesn't stand for election and gives up leadership; votes and marks are small and
-//! still fit. The node resumes by itself once free space exceeds the reserve by a quarter. See
+//! If a write runs out of space, the log is unusable until it is reopened, because the engine can't
+//! tell how much of the write reached the disk. So the node keeps a reserve of free space. While
+//! less than the reserve is free, the node refuses entries and snapshots, doesn't stand for
+//! election, and gives up leadership. It still writes votes and other marks, which are small.
+//!
+//! The node resumes by itself once the free space reaches 125% of the reserve. See
 //! [`super::eligibility`].
 
 use std::{
@@ -22,7 +24,7 @@ use tokio::sync::Notify;
 
 use super::{DataPlace, runtime::Runtime};
 
-/// How often free space is checked, regardless of writes.
+/// The interval between periodic checks of the free space. Writes can trigger additional checks.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// Monitors the free space on a node's disk. Clones share their state.
@@ -64,8 +66,8 @@ enum Transition {
 }
 
 impl FreeSpace {
-    /// Creates a monitor for `place` with a reserve in bytes. Blocks while it makes the first
-    /// check.
+    /// Creates a monitor for the disk at `place`, with `reserve` in bytes. Blocks while it makes
+    /// the first check.
     ///
     /// # Errors
     /// If the file system doesn't report its free space.
@@ -94,13 +96,15 @@ impl FreeSpace {
         self.inner.free.load(Ordering::Acquire)
     }
 
-    /// Whether a file of this size leaves the reserve untouched, according to the last check.
+    /// Whether the reserve would still be free after writing a file of this size, according to the
+    /// last check.
     pub fn holds(&self, bytes: u64) -> bool {
         self.free_bytes() >= self.inner.reserve.saturating_add(bytes)
     }
 
-    /// Records appended bytes. Appending a sixteenth of the reserve triggers an immediate check.
-    /// The threshold is that low because the log's database writes each byte up to five times.
+    /// Counts bytes that were appended to the log. Once they add up to a sixteenth of the reserve,
+    /// the free space is checked immediately. The threshold is that low because the log's database
+    /// writes each byte up to five times.
     pub fn appended(&self, bytes: u64) {
         let most = self.inner.reserve / 16;
         let before = self.inner.appended.fetch_add(bytes, Ordering::AcqRel);
@@ -109,13 +113,13 @@ impl FreeSpace {
         }
     }
 
-    /// Whether the disk has a size limit; a simulated disk may have none.
+    /// Whether the disk has a size limit. A simulated disk may be unlimited.
     pub fn is_bounded(&self) -> bool {
         self.free_bytes() < u64::MAX
     }
 
-    /// Returns a future that resolves when [`FreeSpace::is_full`] changes. Create it before reading
-    /// the state, so that no change is missed. Cancel safe.
+    /// Returns a future that resolves when [`FreeSpace::is_full`] changes. Create the future before
+    /// calling `is_full`, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -125,7 +129,7 @@ impl FreeSpace {
         self.ask().await.is_some_and(|free| free < self.inner.reserve)
     }
 
-    /// Checks the free space and returns any change of state.
+    /// Checks the free space, and returns a transition if the disk has become full or usable again.
     async fn check(&self) -> Option<Transition> {
         self.inner.appended.store(0, Ordering::Release);
         self.found(self.ask().await?)
@@ -184,7 +188,7 @@ impl FreeSpace {
     }
 }
 
-/// The free bytes at which a full disk counts as usable again.
+/// Returns how many bytes must be free before a full disk counts as usable again.
 pub fn enough(reserve: u64) -> u64 {
     reserve.saturating_add(reserve / 4)
 }

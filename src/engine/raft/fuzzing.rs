@@ -1,4 +1,4 @@
-//! Fuzz targets: feed arbitrary bytes to the decoders for disk data and peer messages. See
+//! Fuzz targets, which feed arbitrary bytes to the decoders for disk data and peer messages. See
 //! [`ringfence_codec::fuzzing`].
 
 use bytes::Bytes;
@@ -8,8 +8,8 @@ use ringfence_proto::{peer, storage as pb};
 
 use crate::{codec, log_store::record, network::convert, snapshots::format};
 
-/// Decodes the bytes as a checksummed log record, and as bare records. Every valid record must
-/// survive a round trip.
+/// Decodes the bytes twice: as one log record with a checksum, and as records without checksums.
+/// Every valid record must survive being encoded and decoded again.
 pub fn log_records(bytes: &[u8]) {
     let _ = record::open_entry(0, &Bytes::copy_from_slice(bytes));
     for message in messages::<pb::LogRecord>(bytes) {
@@ -44,7 +44,8 @@ pub fn peer_messages(bytes: &[u8]) {
     }
 }
 
-/// Decodes the bytes as a snapshot file, and as the records inside a correctly framed one.
+/// Decodes the bytes twice: as a whole snapshot file, and as the records inside a snapshot file
+/// with valid framing.
 pub fn snapshots(bytes: &[u8]) {
     let _ = format::read_any(&mut &bytes[..]);
     let header = pb::SnapshotHeader {

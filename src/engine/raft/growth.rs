@@ -1,7 +1,7 @@
-//! Counts the growth of the log, and decides when a snapshot is due.
+//! Tracks the growth of the log, and decides when a snapshot is due.
 //!
-//! Entries range from an empty clock tick to a large batch of values, so there is a limit on bytes
-//! as well as on entries.
+//! An entry may be an empty clock tick or a large batch of values. So a snapshot is due after a
+//! certain number of bytes, as well as after a certain number of entries.
 
 use std::sync::{
     Arc,
@@ -10,23 +10,26 @@ use std::sync::{
 
 use tokio::sync::Notify;
 
-/// Counts the log's growth and signals snapshots, for the task that purges the log.
+/// Tracks the log's growth. Wakes the task that purges the log when a snapshot is due or has been
+/// written.
 #[derive(Debug)]
 pub struct Growth {
-    /// The number of entries since a snapshot was last begun or postponed. openraft has such a
-    /// counter too, which even survives restarts, but it can't make the first snapshot come early.
+    /// The number of entries appended since a snapshot was last begun or postponed. openraft has
+    /// its own counter, which even survives restarts, but that counter can't schedule a member's
+    /// first snapshot early (see `new`).
     entries: Count,
-    /// The total size of those entries, in bytes.
+    /// The total size of the entries that `entries` counts, in bytes.
     bytes: Count,
-    /// Set when a snapshot has been written, until the purging task notices.
+    /// Set when a snapshot has been written, and cleared when the purging task sees the flag.
     written: AtomicBool,
     notify: Notify,
 }
 
 impl Growth {
     /// Creates counters that request a snapshot after `entries_max` entries or `bytes_max` bytes.
-    /// The first comes earlier, by a fraction that differs per member. All members append the same
-    /// entries, so they would otherwise write snapshots together and slow down every majority.
+    /// The first snapshot is requested earlier, by an amount that differs between members. Without
+    /// that offset, all members would write their snapshots at the same time, because they append
+    /// the same entries. Every possible majority would then be slow.
     pub fn new(entries_max: u64, bytes_max: u64, member: u64) -> Arc<Self> {
         Arc::new(Self {
             entries: Count::new(entries_max, member),
@@ -43,7 +46,7 @@ impl Growth {
         }
     }
 
-    /// Makes a snapshot due now, however little the log has grown.
+    /// Makes a snapshot due now, even if the log has hardly grown.
     pub fn request_snapshot(&self) {
         self.entries.now.store(self.entries.max, Ordering::Release);
         self.notify.notify_one();
@@ -54,16 +57,16 @@ impl Growth {
         self.entries.is_full() || self.bytes.is_full()
     }
 
-    /// Records that a snapshot of the applied state was begun or postponed. Further growth counts
-    /// toward the next one, however long this one takes.
+    /// Records that a snapshot was begun or postponed. All growth from now on counts towards the
+    /// next snapshot, even while the current snapshot is still being written.
     pub fn snapshot_tried(&self) {
         for count in [&self.entries, &self.bytes] {
             count.now.store(0, Ordering::Release);
         }
     }
 
-    /// Waits until a limit is reached or a snapshot is written; true in the second case. Cancel
-    /// safe.
+    /// Waits until a limit is reached or a snapshot is written. Returns true if a snapshot was
+    /// written. Cancel safe.
     pub async fn changed(&self) -> bool {
         self.notify.notified().await;
         self.written.swap(false, Ordering::AcqRel)
@@ -85,15 +88,15 @@ struct Count {
 
 impl Count {
     /// Creates a counter that starts at a fraction of the limit. The fraction is the member's id
-    /// times the golden ratio, modulo 1, which spreads consecutive ids as evenly as possible
-    /// (Knuth, The Art of Computer Programming 3, 6.4).
+    /// times the golden ratio, modulo 1. This spreads the starting points for consecutive ids as
+    /// evenly as possible (Knuth, The Art of Computer Programming, volume 3, section 6.4).
     fn new(max: u64, member: u64) -> Self {
         const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
         let part = (u128::from(max) * u128::from(member.wrapping_mul(GOLDEN))) >> u64::BITS;
         Self { now: u64::try_from(part).unwrap_or(max).into(), max }
     }
 
-    /// Adds to the count; returns true if this call reaches the limit.
+    /// Adds to the count. Returns true if this addition makes the count reach the limit.
     fn add(&self, more: u64) -> bool {
         let before = self.now.fetch_add(more, Ordering::AcqRel);
         before < self.max && before + more >= self.max

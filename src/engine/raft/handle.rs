@@ -1,5 +1,5 @@
-//! The handle of a running raft. It has its own module because it refers to the state machine,
-//! which imports [`crate::types`].
+//! The handle of a running Raft instance. The handle's type refers to the state machine, which
+//! imports [`crate::types`], so defining the handle there would create an import cycle.
 
 use crate::{state_machine::StateMachine, types::TypeConfig};
 

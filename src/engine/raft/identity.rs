@@ -1,5 +1,5 @@
-//! The data directory's identity record. It changes when the member founds a cluster, enters a new
-//! feature level, learns the instance id or is quarantined.
+//! The data directory's identity record. The record changes when the member founds a cluster,
+//! reaches a new feature level, learns the instance id or is quarantined.
 
 use std::{
     io,
@@ -19,7 +19,8 @@ use super::log_store::LogStore;
 pub struct InstanceId(Arc<AtomicU64>);
 
 impl InstanceId {
-    /// The id; 0 until this member has applied and stored one.
+    /// Returns the instance id; 0 until this member has applied the entry that sets the id, and has
+    /// stored the id.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }
@@ -28,7 +29,8 @@ impl InstanceId {
 /// The identity record on disk. Clones share their state.
 #[derive(Clone)]
 pub struct StoredIdentity {
-    /// Locked during a write, so that no change undoes another.
+    /// The current record. The lock is held during a write, so that concurrent changes can't
+    /// overwrite each other.
     newest: Arc<Mutex<Identity>>,
     instance: InstanceId,
     log: LogStore,

@@ -1,10 +1,10 @@
 //! The Raft layer: the log on disk, the snapshots, and the network between members. The rest of the
-//! server sees only [`Node`] and the few types beside it, and none of openraft's.
+//! server uses only [`Node`] and a few related types, and never openraft's types.
 //!
 //! Read [`node`](Node) first, then `state_machine`, `log_store` with its [`engine`]s, `snapshots`,
-//! and `network`. `types` fills in openraft's generics; [`codec`] defines the formats on disk and
-//! on the wire; `runtime` and `watch` provide openraft's async runtime, both in production and in
-//! simulation.
+//! and `network`. `types` chooses the concrete types for openraft's generics. [`codec`] defines the
+//! formats on disk and on the wire. `runtime` and `watch` provide openraft's async runtime, both in
+//! production and in simulation.
 
 mod admin;
 mod alarms;

@@ -1,5 +1,5 @@
-//! Planted mistakes that need more than one line. The simulation switches them on to prove that its
-//! checkers find them.
+//! Planted bugs that need more than one line of code. The simulation switches these bugs on to
+//! prove that its checkers find them.
 
 use openraft::ChangeMembers;
 
@@ -10,8 +10,8 @@ use super::{
 };
 
 impl Administrator {
-    /// Returns a change that promotes `id` and also drops another voter, though never this node.
-    /// `one_step` then makes the change skip the joint configuration.
+    /// Planted bug: returns a change that promotes `id` and also removes another voter, though
+    /// never this node. `one_step` then makes the change skip the joint configuration.
     pub fn swap_voter(&self, id: u64) -> ChangeMembers<u64, Addresses> {
         let mut voters = self.voters();
         let other = voters.iter().copied().find(|voter| voter != self.raft.node_id());
@@ -22,8 +22,8 @@ impl Administrator {
 }
 
 impl Readmission {
-    /// Readmits a member with the newest snapshot, without committing a barrier first. Returns
-    /// false if there is no snapshot.
+    /// Planted bug: readmits a member by sending it the newest snapshot, without committing a
+    /// barrier entry first. Returns false if there is no snapshot.
     pub async fn readmit_at_once(
         &self,
         id: u64,

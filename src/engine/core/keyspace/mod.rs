@@ -1,16 +1,16 @@
-//! The ordered, multi-version map.
+//! The keyspace: an ordered map that keeps several versions of each key.
 //!
 //! Each version is either live or in the history. The history also lists each revision's changes in
 //! order. Invariants:
 //!
-//! - Revisions only grow, and every change takes exactly the next one. Numbers may be skipped
-//!   between changes.
-//! - A revision holds each key at most once. If it deletes a key and creates it again, it holds one
-//!   version, a newly created one.
+//! - Revisions only grow. A change takes the current revision plus one, but the revision may also
+//!   advance without a change.
+//! - A revision writes at most one version of each key. If a revision deletes a key and creates it
+//!   again, only the newly created version is stored.
 //! - A key's past versions are ordered by revision, and are older than its live version. A
 //!   tombstone is either the newest version of a deleted key, or followed by another version.
-//! - At or below the compacted revision, a key has at most one version, and it is no tombstone.
-//! - The revisions list exactly the versions above the compacted revision.
+//! - At or below the compacted revision, a key has at most one version, which isn't a tombstone.
+//! - The history's lists of changes contain exactly the versions above the compacted revision.
 
 mod history;
 mod packed;
@@ -41,14 +41,14 @@ pub(crate) struct Keyspace {
     pub revision: Revision,
     /// The compacted revision: changes up to and including it are gone.
     pub compacted: Revision,
-    /// Bytes of keys and values, all versions.
+    /// The total size of keys and values in all versions, in bytes.
     pub bytes: u64,
     /// Memory used by the live keys; see [`PackedVersion::memory`].
     pub live_memory: u64,
     live: OrdSet<PackedVersion>,
     history: History,
-    /// The oldest revision of the snapshot that this state was loaded from. Only a planted bug
-    /// reads it.
+    /// The oldest revision in the snapshot that this state was loaded from. Only a planted bug
+    /// reads this field.
     #[cfg(madsim)]
     pub restored_oldest: Option<Revision>,
 }
@@ -75,7 +75,7 @@ pub(crate) struct KeyWrite<'a> {
     pub value: &'a [u8],
     pub session: Option<SessionId>,
     pub claim: bool,
-    /// Recreate the key, instead of continuing its create revision and version count.
+    /// Recreate the key: give it a new create revision, and restart its version count.
     pub anew: bool,
 }
 
@@ -105,7 +105,7 @@ impl Keyspace {
         live.into_iter().flatten()
     }
 
-    /// The newest version of a key at a revision, unless it is a tombstone.
+    /// Returns the version that a key had at a revision; `None` if the key didn't exist then.
     pub fn get_at(&self, key: &[u8], revision: Revision) -> Option<PastVersion> {
         self.version_at(key, revision).filter(|version| !version.is_deleted())
     }
@@ -115,7 +115,7 @@ impl Keyspace {
         newest.cloned().map(PastVersion::from).or_else(|| self.history.at(key, revision).cloned())
     }
 
-    /// The first key of an interval that existed at a revision.
+    /// Returns the first key in the interval that existed at `revision`.
     pub fn first_at(&self, interval: &Interval, revision: Revision) -> Option<PastVersion> {
         let mut from = interval.start.clone();
         loop {
@@ -131,7 +131,7 @@ impl Keyspace {
         }
     }
 
-    /// The last key of an interval that existed at a revision.
+    /// Returns the last key in the interval that existed at `revision`.
     pub fn last_at(&self, interval: &Interval, revision: Revision) -> Option<PastVersion> {
         let mut end = interval.end.clone();
         loop {
@@ -158,7 +158,7 @@ impl Keyspace {
         Draft { revision: self.revision + 1, wall_ms, events: Vec::new() }
     }
 
-    /// Writes a key. `before` must be its live version, if it has one.
+    /// Writes a key. `before` must be the key's live version, or `None` if the key doesn't exist.
     pub fn put(&mut self, draft: &mut Draft, written: &KeyWrite<'_>, before: Option<&PackedVersion>) {
         let replaced = before.filter(|_| !written.anew).map(PackedVersion::fields);
         let version = PackedVersion::from(&KeyVersion {
@@ -232,13 +232,14 @@ impl Keyspace {
     }
 
     /// Returns the revision to compact to, so that the remaining history takes at most `bytes_max`
-    /// bytes. That compaction drops at most `revisions_max` revisions.
+    /// bytes. Returns an earlier revision if that compaction would drop more than `revisions_max`
+    /// revisions.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         self.history.excess(bytes_max, revisions_max)
     }
 
-    /// Returns the changes starting at `from`, oldest first. If `before` is true, they include the
-    /// previous versions.
+    /// Returns the changes starting at revision `from`, oldest first. If `before` is true, each
+    /// event includes the key's previous version.
     pub fn changes(&self, from: Revision, before: bool) -> impl Iterator<Item = Result<Arc<Change>, Refusal>> + '_ {
         self.history.revisions_from(from).map(move |revision| {
             let events = revision.versions().iter().map(|version| self.event(version, before));
@@ -251,8 +252,8 @@ impl Keyspace {
     pub fn deletions(&self, revision: Revision) -> Change {
         let made = self.history.revisions_from(revision).next().filter(|made| made.revision() == revision);
         let deleted = made.into_iter().flat_map(RevisionVersions::versions).filter(|version| version.is_deleted());
-        // This drops no event: reading can only fail for spilled versions, and tombstones are never
-        // spilled.
+        // `filter_map` drops no event here: only a spilled version can fail to be read, and
+        // tombstones are never spilled.
         let events = deleted.filter_map(|version| self.event(version, false).ok()).collect();
         Change { revision, events }
     }
@@ -272,8 +273,8 @@ impl Keyspace {
         self.history.read(version).map_err(|unreadable| unreadable.refusal(requested))
     }
 
-    /// Discards the versions replaced or deleted up to `revision`. Takes time proportional to their
-    /// number.
+    /// Discards the versions that were replaced or deleted up to `revision`. The time taken is
+    /// proportional to the number of discarded versions.
     pub fn compact(&mut self, revision: Revision) {
         self.bytes = self.bytes.saturating_sub(self.history.compact(revision));
         self.compacted = revision;
@@ -289,7 +290,8 @@ impl Keyspace {
         self.history.spill(batch, versions_max, self.compacted)
     }
 
-    /// Planted bug: derives the revision from the live keys, as if the snapshot lacked it.
+    /// Planted bug: derives the revision from the live keys, as if the snapshot didn't store the
+    /// revision.
     #[cfg(madsim)]
     pub fn forget_revision_by_mistake(&mut self) {
         if ringfence_probes::plant!(TokenResetBySnapshot) {
@@ -300,8 +302,8 @@ impl Keyspace {
 
     /// Returns the versions at or below the compacted revision, in key order.
     pub fn base(&self) -> impl Iterator<Item = io::Result<KeyVersion>> + Send + '_ {
-        // A key has at most one version at or below the compacted revision: its oldest, which may
-        // be the live one.
+        // A key has at most one version at or below the compacted revision. That version is the
+        // key's oldest, and may still be live.
         let mut living = self.live.iter().filter(|version| version.mod_revision() <= self.compacted).peekable();
         let oldest = self.history.keys().filter_map(|versions| versions.get(0));
         let mut older = oldest.filter(|version| version.mod_revision() <= self.compacted).peekable();
@@ -320,8 +322,8 @@ impl Keyspace {
         versions.map(|version| Ok(self.history.read(version)?.unpack()))
     }
 
-    /// Restores the versions of a snapshot: those of [`Self::base`] one by one, then those of
-    /// [`Self::later`], one whole revision at a time.
+    /// Restores versions from a snapshot. Call it first for each single version from
+    /// [`Self::base`], and then once per revision for the versions from [`Self::later`].
     ///
     /// # Errors
     /// A description of the problem, if the versions are invalid.

@@ -1,10 +1,16 @@
 //! One version of a key, packed into a single allocation. A state holds millions of versions, so
 //! the overhead of each allocation matters.
 //!
-//! The layout is: the key's length in four bytes, the key, a byte of flags, a byte with the length
-//! of the numbers, the numbers, and the value. The numbers are varints: the mod revision, its
-//! distance from the create revision, the version, the wall clock, and the session if there is one.
-//! No snapshot or log stores this layout, so it may change.
+//! The layout is:
+//!
+//! 1. The key's length (four bytes), then the key.
+//! 2. The flags (one byte).
+//! 3. The total length of the numbers (one byte).
+//! 4. The numbers, as varints: the mod revision, the mod revision minus the create revision, the
+//!    version, the wall clock, and the session id if the key has a session.
+//! 5. The value.
+//!
+//! No snapshot or log uses this layout, so the layout may change.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
@@ -61,8 +67,8 @@ impl<B: AsRef<[u8]>> From<&KeyVersion<B>> for PackedVersion {
             let before = rest.len();
             rest.put_u8(0);
             put_varint(&mut rest, version.mod_revision);
-            // Subtract with wrapping: in a damaged snapshot the create revision may exceed the mod
-            // revision, and both must read back unchanged.
+            // Use wrapping subtraction: in a damaged snapshot the create revision may exceed the
+            // mod revision, and both revisions must still unpack to their original values.
             put_varint(&mut rest, version.mod_revision.wrapping_sub(version.create_revision));
             put_varint(&mut rest, version.version);
             put_varint(&mut rest, version.wall_ms);
@@ -94,7 +100,8 @@ impl PackedVersion {
         &self.0[LENGTH_BYTES..self.key_end()]
     }
 
-    /// Copies the key into its own allocation, so that it keeps nothing else in memory.
+    /// Copies the key into its own allocation, so that holding the key doesn't keep the whole
+    /// version in memory.
     pub fn own_key(&self) -> Bytes {
         Bytes::copy_from_slice(self.key())
     }
@@ -162,8 +169,9 @@ impl PackedVersion {
         self.key().len() + self.value().len()
     }
 
-    /// Estimates the memory of this version as a live key, including its entries in the key index,
-    /// its session and its queue. The constants were measured with the server's allocator.
+    /// Estimates the memory that this version uses as a live key. This includes its entries in the
+    /// key index, in its session's key list and in its queue. The constants were measured with the
+    /// server's allocator.
     pub fn memory(&self) -> u64 {
         let (flags, ..) = self.after_key();
         let bound = if flags & flag::SESSION == 0 { 0 } else { BINDING_BYTES + self.key().len() };
@@ -172,12 +180,13 @@ impl PackedVersion {
         (KEY_BYTES + self.size() / 4 * 5 + bound + claim) as u64
     }
 
-    /// Whether both share the same allocation.
+    /// Whether `self` and `other` share the same allocation.
     pub fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Unpacks the version. The returned key and value share this allocation, and keep it alive.
+    /// Unpacks the version. The returned key and value point into this version's allocation, and
+    /// keep that allocation alive.
     pub fn unpack(&self) -> KeyVersion {
         let fields = self.fields();
         let mut key = Bytes::from_owner(self.clone());

@@ -83,7 +83,7 @@ impl Keyspace {
         let alive_before = before.filter(|before| !before.is_deleted()).map(read).transpose()?;
         let follows = match alive_before.as_ref().map(PackedVersion::fields) {
             alive if fields.deleted => alive.is_some(),
-            // The version either continues the previous one, or recreates the key.
+            // The version either continues the previous version's count, or recreates the key.
             Some(before) => {
                 let goes_on = (before.create_revision, before.version.saturating_add(1));
                 [goes_on, (revision, 1)].contains(&(fields.create_revision, fields.version))

@@ -1,5 +1,5 @@
-//! Range reads: keys of an interval or children of a path, at the newest revision or at an earlier
-//! one.
+//! Range reads, which return the keys in an interval or the children of a path, at the newest or an
+//! earlier revision.
 
 mod sorted;
 #[cfg(test)]
@@ -42,9 +42,9 @@ impl Budget {
     }
 }
 
-/// Returns the feature level whose key length limit applies to queries. Level 3 uses level 4's
-/// limit, because the page after a node with the longest key starts at an even longer key. That is
-/// safe, since queries don't enter the log.
+/// Returns the feature level whose limit on key length applies to queries. At level 3, queries use
+/// the larger limit of level 4: if a page ends with a node key of maximum length, the next page's
+/// start key is one byte longer. Using the larger limit is safe, since queries don't enter the log.
 fn query_level(state: &State) -> u32 {
     if state.level == LEVEL_TREE { LEVEL_LARGE_TREE } else { state.level }
 }
@@ -92,7 +92,8 @@ impl Query for LargerThan {
     }
 }
 
-/// Validates a read's revision. Returns `None` for the newest one.
+/// Validates the revision that a read requests. Returns `None` if the read is at the newest
+/// revision.
 fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>, Refusal> {
     match requested {
         0 => Ok(None),
@@ -113,12 +114,12 @@ fn revision(keyspace: &Keyspace, requested: Revision) -> Result<Option<Revision>
     }
 }
 
-/// Runs a range read within a transaction, which must already be validated. It sees the
-/// transaction's earlier writes.
+/// Runs a range read within a transaction. The transaction must already be validated. The read sees
+/// the transaction's earlier writes.
 ///
-/// Replies to writes are stored in the retry tables, so an entry must give the same reply each time
-/// it is applied. That is why, at feature levels 1 and 2, ties in a descending range keep their old
-/// order.
+/// A transaction's reply is stored in a retry table, so an entry must give the same reply in every
+/// release. At feature levels 1 and 2, a descending range therefore lists ties in descending key
+/// order, as the releases with those levels did.
 ///
 /// # Errors
 /// As for [`fill`].
@@ -127,11 +128,12 @@ pub(crate) fn read(state: &State, range: &Range, counts: bool, budget: &mut Budg
     fill(state, range, counts, budget, ties)
 }
 
-/// Runs a range read that is already validated. With `counts`, the answer also counts the entries
-/// that don't fit.
+/// Runs a range read that is already validated. If `counts` is true, the answer's count also
+/// includes the entries that don't fit.
 ///
 /// # Errors
-/// If the revision can't be read, or if a `whole` range doesn't fit in the answer.
+/// If the revision can't be read, or if `range.whole` is set and the entries don't fit in the
+/// answer.
 fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: Ties) -> Result<RangeAnswer, Refusal> {
     let keyspace = &state.keyspace;
     let is_bounded = range.whole && budget.0 != Budget::unbounded().0;
@@ -154,8 +156,8 @@ fn fill(state: &State, range: &Range, counts: bool, budget: &mut Budget, ties: T
     Ok(answer)
 }
 
-/// Returns the next key of the interval `rest` that existed at a past revision, and shrinks `rest`
-/// to exclude it.
+/// Returns the next key in `rest` that existed at a past revision, and shrinks the interval `rest`
+/// to exclude that key.
 fn next_at(keyspace: &Keyspace, rest: &mut Interval, revision: Revision, descending: bool) -> Option<PastVersion> {
     if descending {
         let found = keyspace.last_at(rest, revision)?;
@@ -246,7 +248,7 @@ impl AnswerBuilder<'_> {
         Ok(())
     }
 
-    /// Adds a version to the answer. Returns `Break` once further versions can't change it.
+    /// Adds a version to the answer. Returns `Break` once further versions can't change the answer.
     fn add(&mut self, version: &PackedVersion) -> ControlFlow<()> {
         if !self.passes(version) {
             self.answer.count += u64::from(self.counts);
@@ -263,7 +265,7 @@ impl AnswerBuilder<'_> {
     }
 
     /// Adds a past version to the answer, like [`Self::add`]. A spilled version is read back only
-    /// if the answer includes it or a filter needs it.
+    /// if it goes into the answer or a filter must examine it.
     fn add_past(
         &mut self,
         keyspace: &Keyspace,
@@ -289,7 +291,8 @@ impl AnswerBuilder<'_> {
         ControlFlow::Continue(())
     }
 
-    /// Counts an entry, and says whether the answer includes it. `size` covers key and value.
+    /// Counts an entry, and returns whether the entry goes into the answer. `size` returns the
+    /// bytes of the entry's key and value.
     fn has_space(&mut self, key: &[u8], size: impl FnOnce() -> usize) -> ControlFlow<(), bool> {
         let Self { range, limit, budget, counts, answer, .. } = self;
         answer.count += 1;
@@ -329,11 +332,12 @@ impl<V: Borrow<[u8]>> Child<V> {
     }
 }
 
-/// The direct children of a path, in order: the keys `<path>/<name>`, and, as paths, the children
-/// that only have keys below them. `first` returns the first key of an interval, and `is_key` says
-/// whether a key exists.
+/// Returns the direct children of a path, in order. A child is either an existing key
+/// `<path>/<name>`, or a path that isn't a key but has keys below it. The callback `first` must
+/// return the first key in an interval, and `is_key` must say whether a key exists.
 ///
-/// The children of the empty path are the keys' first parts: `a` for `a/b`, and `/a` for `/a/b`.
+/// For the empty path, the children are the first segments of the keys: `a` for `a/b`, and `/a` for
+/// `/a/b`.
 fn children<V: Borrow<[u8]>>(
     path: &Bytes,
     descending: bool,
@@ -363,7 +367,8 @@ fn children<V: Borrow<[u8]>>(
     found
 }
 
-/// If the key is deeper than a direct child, returns the path of the child that contains it.
+/// If the key is deeper than a direct child, returns the path of the direct child that is the key's
+/// ancestor.
 fn parent_below(key: &[u8], prefix: usize) -> Option<Bytes> {
     let leading = usize::from(prefix == 0 && key.starts_with(b"/"));
     let from = prefix + leading;

@@ -1,4 +1,4 @@
-//! Filters, and ranges sorted by a field other than the key.
+//! Filters the entries of a range read, and sorts them by a field other than the key.
 
 use super::{AnswerBuilder, Ties};
 use crate::check::check_limit;
@@ -12,7 +12,7 @@ use crate::refusal::Refusal;
 use crate::span::Interval;
 use crate::state::State;
 
-/// Refuses a range of a transaction that would take too long to sort.
+/// Refuses a range read within a transaction if sorting its keys would take too long.
 pub(crate) fn check_sortable(state: &State, range: &Range) -> Result<(), Refusal> {
     let Select::Span(span) = &range.select else { return Ok(()) };
     if range.sort == Sort::Key || queue(state, range).is_some() {
@@ -22,9 +22,10 @@ pub(crate) fn check_sortable(state: &State, range: &Range) -> Result<(), Refusal
     check_limit("keys to sort", SORT_KEYS_MAX + usize::from(many), SORT_KEYS_MAX)
 }
 
-/// Returns a lock's queue if it can answer the range: the range selects exactly the queue's claims,
-/// sorted by create revision, which is the queue's own order. This lets a client that locks with
-/// transactions, as etcd's does, find the owner and its own predecessor cheaply in a long queue.
+/// Returns a lock's queue if the range read can be answered from that queue alone. For that, the
+/// range must select exactly the queue's claims and sort them by create revision, which is the
+/// queue's own order. etcd clients implement locks with such reads, to find the owner and the claim
+/// just ahead of their own. This shortcut keeps those reads cheap in a long queue.
 fn queue<'a>(state: &'a State, range: &Range) -> Option<&'a Queue> {
     let Select::Span(span) = &range.select else { return None };
     let by_creation = range.sort == Sort::CreateRevision && range.filter.mod_revision == Filter::default().mod_revision;
@@ -95,7 +96,8 @@ impl AnswerBuilder<'_> {
                 _ => one.cmp(other),
             })
         };
-        // Keep one entry beyond the limit, to detect that more follow. The rest needn't be sorted.
+        // Keep one entry beyond the limit, to detect that more entries follow. The entries after
+        // that one needn't be sorted.
         if self.limit < found.len() {
             found.select_nth_unstable_by(self.limit, order);
             found.truncate(self.limit + 1);
@@ -104,7 +106,7 @@ impl AnswerBuilder<'_> {
         self.add_first(found.into_iter());
     }
 
-    /// Adds sorted versions until one doesn't fit.
+    /// Adds the sorted versions to the answer, and stops at the first version that doesn't fit.
     fn add_first<'a>(&mut self, versions: impl Iterator<Item = &'a PackedVersion>) {
         for version in versions {
             if self.range.count_only || self.add(version).is_break() || self.answer.more {

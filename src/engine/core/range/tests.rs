@@ -42,8 +42,8 @@ fn reads_have_ties_in_the_order_of_keys() {
     assert_eq!(keys(&OpReply::Range(state.read(&earlier).unwrap())), "cab");
 }
 
-/// Within a feature level, replies must not change, because members of released versions apply the
-/// same log and store the replies.
+/// The replies at a given feature level must never change, because members that run older releases
+/// apply the same log and store the replies.
 #[test]
 fn replies_to_writes_change_only_with_the_feature_level() {
     for (level, expected) in [(2, ["cdba", "cd"]), (3, ["cabd", "ca"])] {

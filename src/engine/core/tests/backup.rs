@@ -32,8 +32,8 @@ fn put(value: &'static str) -> Command {
     Command::Txn(Txn { then: vec![Op::Put(Put::new("key", value))], ..Txn::default() })
 }
 
-/// Builds a state in which session 1 has owned `lock` since revision 3, and session 2 waits for it.
-/// Both have used 4 s of their TTL.
+/// Builds a state in which session 1 has owned `lock` since revision 3, and session 2 waits for
+/// that lock. Both sessions have used 4 s of their TTL.
 fn backup() -> State {
     let mut state = State::default();
     let commands = vec![open(ONE), open(TWO), put("old"), put("new"), claim("lock", ONE), claim("lock", TWO)];

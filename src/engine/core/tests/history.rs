@@ -18,7 +18,8 @@ fn key(number: u64) -> Bytes {
     Bytes::from(format!("key/{}", number % KEYS))
 }
 
-/// Returns the key and value of a numbered write; `None` deletes the key.
+/// Returns the key and the value of the write with this number. A value of `None` means that the
+/// write deletes the key.
 fn write(number: u64) -> (Bytes, Option<Bytes>) {
     (key(number), (!number.is_multiple_of(DELETES)).then(|| Bytes::from(number.to_string())))
 }
@@ -67,8 +68,8 @@ fn at(state: &State, revision: u64) -> BTreeMap<Bytes, Bytes> {
     state.read(&range).unwrap().keys.into_iter().map(|view| (view.key, view.value)).collect()
 }
 
-/// Checks that the history after `compacted` reads as it was written, and that earlier changes are
-/// refused.
+/// Checks that the history after `compacted` matches the original writes, and that reads of earlier
+/// changes are refused.
 fn holds(state: &State, compacted: u64) {
     let froms = [compacted + 1, compacted + 2, WRITES / 2, WRITES - 65, WRITES - 64, WRITES, WRITES + 1];
     for (from, before) in froms.into_iter().filter(|from| *from > compacted).zip([true, false].into_iter().cycle()) {
@@ -94,7 +95,7 @@ fn holds(state: &State, compacted: u64) {
         let after = (1..=WRITES).rev().filter(|write| write % KEYS == number).take_while(|write| *write > compacted);
         let listed = history.iter().map(|version| version.mod_revision);
         assert!(listed.clone().filter(|revision| *revision > compacted).eq(after), "key {number}");
-        // Compaction keeps each key's newest version, unless it is a tombstone.
+        // Compaction keeps each key's newest version, unless that version is a tombstone.
         let base = listed.filter(|revision| *revision <= compacted).collect::<Vec<_>>();
         let newest = (1..=compacted).rev().find(|write| write % KEYS == number);
         assert_eq!(base, newest.filter(|write| write % DELETES != 0).into_iter().collect::<Vec<_>>(), "key {number}");

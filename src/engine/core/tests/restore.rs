@@ -5,7 +5,7 @@ use ringfence_core::query::{Changes, Stats};
 use ringfence_core::snapshot::{FORMAT, Record};
 use ringfence_core::{Claim, Command, Entry, Mode, Op, OpenSession, Put, Request, RequestId, SessionId, State, Txn};
 
-/// Builds a state with sessions, claims, keys with history and a stored reply.
+/// Builds a state that has sessions, claims, a stored reply, and keys with past versions.
 fn state() -> State {
     let (one, two) = (SessionId(1), SessionId(2));
     let open = |id| Command::OpenSession(OpenSession::new(id, 5000, "app"));
@@ -37,14 +37,16 @@ fn records(state: &State) -> Vec<Record> {
     state.records().map(Result::unwrap).collect()
 }
 
-/// Changes the list of records, and returns the error from restoring it.
+/// Applies `change` to a valid snapshot's list of records, and returns the error that restoring the
+/// result gives.
 fn damage(change: impl FnOnce(&mut Vec<Record>)) -> String {
     let mut records = records(&state());
     change(&mut records);
     State::restore(records).unwrap_err().to_string()
 }
 
-/// Changes each record, and returns the error from restoring them.
+/// Applies `change` to each record of a valid snapshot, and returns the error that restoring the
+/// result gives.
 fn edit(change: impl FnMut(&mut Record)) -> String {
     damage(|records| records.iter_mut().for_each(change))
 }
@@ -105,8 +107,9 @@ fn records_that_contradict_each_other_are_refused() {
     assert_eq!(early, "snapshot is damaged: claim 2 waits and was granted");
 }
 
-/// If this fails, the hashed data has changed, and replicas of two versions would report each other
-/// as diverged. Raise the format's version along with such a change.
+/// If this test fails, the hashed data has changed, and replicas that run different releases would
+/// report each other as diverged. If you make such a change, also raise the format's version
+/// number.
 #[test]
 fn the_hash_is_the_same_on_every_machine_and_in_every_version() {
     assert_eq!(state().read(&Stats).unwrap().hash, HASH);

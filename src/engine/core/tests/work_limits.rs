@@ -1,5 +1,5 @@
-//! Tests the limits on the work of one `apply` for nested transactions, whose inner lists may each
-//! be as long as the outer one.
+//! Tests the limits on how much work a nested transaction may cause in one `apply`. These limits
+//! are needed because each inner list of operations may be as long as the outer list.
 
 use bytes::Bytes;
 use ringfence_core::limits::{COMPARE_KEYS_MAX, SORT_KEYS_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
@@ -30,7 +30,8 @@ fn state(keys: usize) -> State {
     state
 }
 
-/// Asserts that the transaction exceeds the limit named `expected`, and changes nothing.
+/// Asserts that the transaction is refused for exceeding the limit named `expected`, and that the
+/// state doesn't change.
 fn refuses(state: &mut State, txn: Txn, expected: &str) {
     let before = state.read(&Stats).unwrap().revision;
     match apply(state, txn) {

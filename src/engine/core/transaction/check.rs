@@ -1,4 +1,5 @@
-//! Stateless validation of a transaction: its size, its depth, and keys that it writes twice.
+//! Stateless validation of a transaction. Checks its size and nesting depth, and that it writes no
+//! key twice.
 
 use std::collections::BTreeSet;
 
@@ -15,15 +16,15 @@ use crate::query::Select;
 use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
 
-/// Validates a transaction. If `only_reads` is true, it must not write, but its ranges may read at
-/// past revisions.
+/// Validates a transaction. If `only_reads` is true, the transaction must not write, but its ranges
+/// may read at past revisions.
 pub(crate) fn check_txn(txn: &Txn, level: u32, only_reads: bool) -> Result<(), Refusal> {
     let mut checking = Checking { level, only_reads, parts: 0, bytes: 0 };
     checking.txn(txn, 1)?;
     check_limit("request bytes", checking.bytes, REQUEST_BYTES_MAX)
 }
 
-/// The running totals of a transaction, including nested ones.
+/// The running totals for a transaction, including its nested transactions.
 struct Checking {
     level: u32,
     only_reads: bool,
@@ -52,7 +53,7 @@ impl Checking {
             if self.level < LEVEL_ETCD {
                 check_distinct(list)?;
             } else if depth == 1 && (list.len() > 1 || matches!(list[..], [Op::Txn(_)])) {
-                // This check for keys that are written twice also covers nested transactions.
+                // Check that no key is written twice, including by nested transactions.
                 Writes::of_list(list)?;
             }
         }
@@ -143,8 +144,9 @@ fn check_put(put: &Put, level: u32) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks that no key is written twice, at levels without nested transactions. Sequential keys
-/// aren't known yet, so the plan checks them later.
+/// Checks that no key is written twice. Used at the feature levels that have no nested
+/// transactions. The full key of a sequential put isn't known yet, so the plan checks that key
+/// later.
 fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
     if list.len() < 2 {
         return Ok(());
@@ -170,9 +172,9 @@ fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
 
 /// The keys written by operations that may run together, collected to find conflicts.
 ///
-/// A key that is put must not be written by another operation. Deletions may overlap, since the
-/// second finds nothing. A transaction's two branches may write the same keys, since only one of
-/// them runs.
+/// If one operation puts a key, no other operation may put or delete that key. Deletions may
+/// overlap, since the second deletion simply finds nothing. A transaction's two branches may write
+/// the same keys, since only one branch runs.
 #[derive(Default)]
 struct Writes {
     puts: BTreeSet<Bytes>,
@@ -203,8 +205,8 @@ impl Writes {
         self.puts.len() + self.deletes.len()
     }
 
-    /// Finds a key that one of the two sets puts and the other also writes. Iterates over the
-    /// smaller set.
+    /// Finds a key that is put in one of the two sets, and put or deleted in the other set.
+    /// Iterates over the smaller set.
     fn conflict(&self, other: &Self) -> Option<Bytes> {
         let (small, large) = if self.len() < other.len() { (self, other) } else { (other, self) };
         let written = small.puts.iter().find(|key| large.puts.contains(*key) || large.deletes.contains(key));

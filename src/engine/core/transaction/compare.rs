@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::span::Interval;
 use crate::state::State;
 
-/// Evaluates the comparisons of a transaction and its nested ones.
+/// Evaluates the comparisons in a transaction and in its nested transactions.
 pub(super) struct Comparing<'a> {
     state: &'a State,
     /// The number of keys that range comparisons have visited.

@@ -1,10 +1,14 @@
-//! Transactions: compare, then run one branch or the other, in one revision or not at all.
+//! Runs transactions. A transaction evaluates its comparisons and then runs one of its two
+//! branches. The branch is applied in one revision, or not at all.
 //!
-//! Transactions may be nested. All comparisons see the state before any write, so the branches are
-//! chosen first and flattened into one list ([`Choice`]). A [`Plan`] then finds every refusal
-//! before anything is written. That works because no key that is put is written again, so the
-//! plan's facts about a key still hold when its operation runs. Finally, the results are nested
-//! like the operations.
+//! Transactions may be nested. Running a transaction takes three steps:
+//!
+//! 1. Choose the branches at every depth, and flatten their operations into one list ([`Choice`]).
+//!    This can be done first because all comparisons see the state before any write.
+//! 2. Build a [`Plan`], which finds any reason for a refusal before anything is written. If one
+//!    operation puts a key, no other operation writes that key. So what the plan learned about the
+//!    key is still true when the operation runs.
+//! 3. Execute the plan, and arrange the results in the same nesting as the operations.
 
 mod check;
 mod compare;
@@ -27,14 +31,15 @@ pub(crate) use check::check_txn;
 use compare::Comparing;
 use plan::{Plan, Planned, PlannedPut};
 
-/// The tag of the sequential counter in the running hash, in addition to the tags of [`Step`]
-/// itself.
+/// The tag that identifies the sequential counter in the running hash. [`Step`] defines further
+/// tags.
 const TAG_SEQUENTIAL: u8 = 40;
 
-/// The chosen branches of a transaction and its nested ones.
+/// The branches that were chosen in a transaction and in its nested transactions.
 #[derive(Debug, Default)]
 struct Choice<'a> {
-    /// For each transaction, in the order in which they begin: whether its comparisons held.
+    /// Whether each transaction's comparisons held, in depth-first order with the outermost
+    /// transaction first.
     succeeded: Vec<bool>,
     /// The operations to execute, in order. None of them is a transaction.
     ops: Vec<&'a Op>,
@@ -59,7 +64,8 @@ impl<'a> Choice<'a> {
         Ok(())
     }
 
-    /// Nests the operations' results into the transaction's reply.
+    /// Builds the transaction's reply, by arranging the flat list of results in the same nesting as
+    /// the operations.
     fn reply(&self, txn: &Txn, revision: Revision, results: Vec<OpReply>) -> TxnReply {
         fold(txn, revision, &mut self.succeeded.iter().copied(), &mut results.into_iter())
     }
@@ -103,21 +109,23 @@ impl Step<'_> {
         Ok(Reply::Txn(TxnReply { succeeded, revision, results }))
     }
 
-    /// Runs a flat list of operations: all of them, or none.
+    /// Runs a flat list of operations atomically: either every operation runs, or none does.
     fn run_all<'a>(
         &mut self,
         ops: impl ExactSizeIterator<Item = &'a Op> + Clone,
     ) -> Result<(Revision, Vec<OpReply>), Refusal> {
         let plan = Plan::of(self.state, ops)?;
         if plan.may_leave_out(self.state) {
-            // Do a dry run on a clone, to see whether the ranges fit in the reply. That is cheap,
-            // because the clone copies only the parts that are written.
+            // Do a dry run on a clone of the state, to see whether the range reads fit in the
+            // reply. The dry run is cheap, because the clone copies only the parts of the state
+            // that are written.
             Step::new(&mut self.state.clone(), self.wall_ms).execute(&plan)?;
         }
         self.execute(&plan)
     }
 
-    /// Executes the plan. Refuses only if a `whole` range doesn't fit in the reply.
+    /// Executes the plan. Returns a refusal only if a range with the `whole` flag doesn't fit in
+    /// the reply.
     fn execute(&mut self, plan: &Plan<'_>) -> Result<(Revision, Vec<OpReply>), Refusal> {
         if plan.sequential != self.state.sequential {
             self.state.sequential = plan.sequential;
@@ -126,7 +134,7 @@ impl Step<'_> {
         let mut budget = Budget(plan.range_bytes_max);
         let mut draft = self.draft();
         let mut results = Vec::with_capacity(plan.ops.len());
-        // Collect the queues that claims left or joined, so that their waiters are granted once,
+        // Collect the queues that claims leave or join, so that each queue is settled only once,
         // after all operations.
         let mut queues = BTreeSet::new();
         for op in &plan.ops {

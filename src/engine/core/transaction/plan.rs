@@ -24,7 +24,7 @@ pub(super) struct Plan<'a> {
     pub ops: Vec<Planned<'a>>,
     /// The sequential counter after the operations.
     pub sequential: u64,
-    /// The bytes of the reply that remain for ranges.
+    /// The number of bytes in the reply that remain available for range reads.
     pub range_bytes_max: usize,
 }
 
@@ -53,16 +53,16 @@ struct Planning<'s, 'a, I> {
     state: &'s State,
     sequential: u64,
     list: I,
-    /// The keys that the transaction puts and the intervals that it deletes, with which a
-    /// sequential key must not collide. `None` until the first sequential put needs them.
+    /// The keys that the transaction puts, and the intervals that it deletes. A sequential key must
+    /// not collide with either. This field is `None` until the first sequential put needs it.
     written: Option<(BTreeSet<&'a Bytes>, Vec<Interval>)>,
     /// The net change in each session's number of keys.
     bindings: BTreeMap<SessionId, i64>,
     deleted: usize,
-    /// The spans of earlier deletions, in which a later deletion finds nothing.
+    /// The spans that earlier operations deleted. A later deletion finds no keys in these spans.
     deleted_spans: IntervalSet,
-    /// The queues to which the transaction adds a claim. It may add only one to each, because a
-    /// claim is identified by its revision.
+    /// The queues to which the transaction adds a claim. A transaction may add only one claim per
+    /// queue, because the claims in a queue are identified by their revisions.
     joined: BTreeSet<Bytes>,
     /// Bytes of the previous versions that the reply will hold.
     prev_bytes: u64,
@@ -81,7 +81,7 @@ impl<'a> Plan<'a> {
             joined: BTreeSet::new(),
             prev_bytes: 0,
         };
-        // Limit the number of ranges, because each may visit every key.
+        // Limit the number of range reads, because each read may visit every key.
         let is_wide = |op: &&Op| matches!(op, Op::Range(range) if !matches!(range.select, Select::Span(Span::Key(_))));
         check_limit("ranges", list.clone().filter(is_wide).count(), TXN_OPS_MAX)?;
         let mut ops = Vec::with_capacity(list.len());
@@ -114,16 +114,16 @@ impl<'a> Plan<'a> {
 }
 
 impl Plan<'_> {
-    /// Whether a `whole` range might not fit in the reply. Visits no more keys than a reply can
-    /// hold.
+    /// Whether a range with the `whole` flag might not fit in the reply. This check visits no more
+    /// keys than a reply can hold.
     pub fn may_leave_out(&self, state: &State) -> bool {
         let ranges =
             || self.ops.iter().filter_map(|op| if let Planned::Range(range) = op { Some(*range) } else { None });
         if !ranges().any(|range| range.whole) {
             return false;
         }
-        // Tree nodes have the longest keys and values, so their limits give the largest size of any
-        // key with its value.
+        // Tree nodes have the longest keys and values, so the limits for nodes bound the size of
+        // any key plus its value.
         let limits = limits::at(state.level);
         let largest = ROOT_KEY.len() + limits.path_bytes_max + limits.node_data_bytes_max;
         let put = self.ops.iter().filter_map(|op| if let Planned::Put(put) = op { Some(put) } else { None });
@@ -211,8 +211,8 @@ impl<'a, I: Iterator<Item = &'a Op> + Clone> Planning<'_, 'a, I> {
         )))
     }
 
-    /// Builds the next sequential key. It doesn't search for a free number, since the counter alone
-    /// keeps sequential keys distinct.
+    /// Builds the next sequential key. There is no need to search for a free number, since the
+    /// counter alone keeps sequential keys distinct.
     fn next_sequential(&mut self, prefix: &[u8]) -> Result<Bytes, Refusal> {
         let spent = || Refusal::LimitExceeded { what: "sequential puts".to_owned(), limit: u64::MAX, actual: u64::MAX };
         self.sequential = self.sequential.checked_add(1).ok_or_else(spent)?;
@@ -273,8 +273,8 @@ fn ends_with_session(key: &[u8]) -> Refusal {
     Refusal::InvalidArgument(format!("key {} ends with its session, and can't have an end of its own", readable(key)))
 }
 
-/// Checks that a put may overwrite the existing key, in case that key is a claim or the put wants
-/// to create a claim.
+/// Checks that a put may overwrite the existing key. The put may be refused if the existing key is
+/// a claim, or if the put asks to create a claim.
 fn check_claim_before(put: &Put, session: Option<SessionId>, before: &PackedVersion) -> Result<(), Refusal> {
     match (before.is_claim(), put.claim) {
         (true, PutClaim::Refuse) => refuse_claim(before),

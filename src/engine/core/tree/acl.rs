@@ -23,16 +23,16 @@ pub mod permission {
     pub const ALL: u32 = 31;
 }
 
-/// An identity of a caller, or the callers that an [`AclEntry`] applies to.
+/// An identity. It either identifies a caller, or says which callers an [`AclEntry`] applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Identity {
     /// Every caller.
     Anyone,
     /// An IP address, or a network if a prefix length is given.
     Network(IpAddr, Option<u8>),
-    /// A name with its scheme, such as `digest:alice:HASH`. It matches only itself.
+    /// A name with its scheme, such as `digest:alice:HASH`. It matches only an identical name.
     Named(String),
-    /// A caller that passes every ACL.
+    /// A caller that is allowed everything, regardless of ACLs.
     Superuser,
 }
 
@@ -59,10 +59,10 @@ impl Identity {
     }
 }
 
-/// Grants permissions to callers with an identity.
+/// Grants permissions to the callers that have a given identity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AclEntry {
-    /// Bits of [`permission`].
+    /// The granted permissions, as a bit set of the constants in [`permission`].
     pub permissions: u32,
     /// The callers that get these permissions.
     pub identity: Identity,
@@ -86,7 +86,7 @@ impl Acl {
         self.0.as_deref().unwrap_or(&OPEN)
     }
 
-    /// Whether this is the open ACL, which is the default.
+    /// Whether this is the open ACL: the default, which grants everything to everyone.
     pub fn is_open(&self) -> bool {
         self.0.is_none()
     }
@@ -98,17 +98,17 @@ impl Acl {
             || ids.contains(&Identity::Superuser)
     }
 
-    /// Approximate bytes in memory, the same on every machine. The open ACL has none.
+    /// Approximate bytes in memory, the same on every machine. The open ACL counts as 0 bytes.
     pub fn bytes(&self) -> usize {
         self.0.iter().flat_map(|entries| entries.iter()).map(|entry| entry.identity.bytes()).sum()
     }
 }
 
-/// The ACLs before and after a change of one node. They decide which watchers may be notified, and
-/// their size counts against quotas.
+/// A node's ACLs before and after a change to the node. The ACLs decide which watchers may be
+/// notified, and their size counts against quotas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeChange {
-    /// The revision that created, set or deleted the node, or set its ACL.
+    /// The revision that created or deleted the node, or changed its data or its ACL.
     pub revision: Revision,
     /// The node's key.
     pub key: Bytes,
@@ -116,7 +116,7 @@ pub struct NodeChange {
     pub before: Acl,
     /// The node's ACL after the revision; the open ACL if the node was deleted.
     pub after: Acl,
-    /// The parent's ACL when the node was created or deleted. It has no entries if the revision
-    /// deleted the parent first.
+    /// The parent's ACL at the time when the node was created or deleted. This ACL is empty if the
+    /// same revision had already deleted the parent.
     pub parent: Acl,
 }

@@ -1,4 +1,5 @@
-//! Writes a plan's net effect, and keeps the tree consistent when other commands touch its keys.
+//! Applies a tree plan's net effect to the state. Also keeps the tree consistent when other
+//! commands touch the keys of nodes.
 
 use std::collections::BTreeMap;
 
@@ -57,10 +58,10 @@ impl Step<'_> {
             self.put(&mut draft, &KeyWrite { key, value, session: stat.session, claim: false, anew });
         }
         self.commit(draft);
-        // Create a revision even if no key changed, for example for a new ACL. Without one, a
-        // client couldn't tell whether a member has applied its write.
+        // Create a revision even if no key changed, for example if only an ACL changed. Without a
+        // revision, a client couldn't tell whether a member has applied the client's write.
         self.advance_revision(revision);
-        // Write the nodes' records last, because a deletion changes the parent's record.
+        // Write the nodes' records last, because deleting a node changes its parent's record.
         for Planned { key, node, written_by, restarts_end, acl_before, parent_acl } in nodes {
             let Some(node) = node else { continue };
             if written_by.is_some() || node.acl != acl_before {
@@ -119,14 +120,15 @@ impl Step<'_> {
 }
 
 impl State {
-    /// Refuses a put, claim or expiry time at a key that is reserved for a node.
+    /// Refuses to put a key, create a claim or set an expiry time if the key is reserved for a
+    /// node.
     #[inline]
     pub(crate) fn refuse_node(&self, key: &[u8]) -> Result<(), Refusal> {
         if self.nodes.reserves(key) { Err(reserved(key)) } else { Ok(()) }
     }
 
-    /// Refuses to delete these keys if that would orphan a node: one of them has a child that isn't
-    /// deleted too. The keys must be distinct.
+    /// Refuses to delete these keys if one of them is a node with a child that isn't deleted too.
+    /// The keys must be distinct.
     pub(crate) fn refuse_orphans<'a>(&self, deleted: impl Iterator<Item = &'a Bytes> + Clone) -> Result<(), Refusal> {
         let mut nodes = deleted.filter(|key| self.nodes.reserves(key));
         let mut leaving = BTreeMap::<&[u8], u64>::new();

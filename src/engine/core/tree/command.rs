@@ -5,10 +5,11 @@ use bytes::Bytes;
 use super::acl::{Acl, Identity};
 use crate::ids::{Revision, SessionId};
 
-/// Operations on nodes, done in one revision or not at all. Each sees the effects of those before.
+/// Operations on nodes, which are applied in one revision or not at all. Each operation sees the
+/// effects of the earlier operations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tree {
-    /// The owner of the ephemeral nodes that the operations create.
+    /// The session that will own any ephemeral nodes that the operations create.
     pub session: Option<SessionId>,
     /// The caller's identities, for ACLs.
     pub ids: Vec<Identity>,
@@ -17,8 +18,8 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Whether this is an admin's repair, which bypasses the ACLs. A ZooKeeper client can be a
-    /// superuser too, but it always has a session, and an admin doesn't.
+    /// Whether this command is a repair by an admin, which bypasses the ACLs. A superuser without a
+    /// session is an admin. A superuser with a session is a ZooKeeper client.
     pub fn is_repair(&self) -> bool {
         self.session.is_none() && self.ids.contains(&Identity::Superuser)
     }
@@ -35,19 +36,21 @@ impl Tree {
 /// An operation on one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreeOp {
-    /// The node's path, such as `/a/b`; for a sequential node, the part before its number.
+    /// The node's path, such as `/a/b`. For a sequential node, this is the prefix to which the
+    /// sequence number is appended.
     pub path: Bytes,
     /// The change to make.
     pub action: Action,
 }
 
-/// A change to a node. Data of `None` is null, which clients distinguish from empty data.
+/// A change to a node. `None` as data stands for ZooKeeper's null, which clients distinguish from
+/// empty data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Creates the root, `/`. Fails with [`NodeError::Exists`] if the root exists, and with
     /// [`NodeError::HasChildren`] if ordinary keys already occupy the tree's part of the keyspace.
     Found,
-    /// Creates a node. Needs CREATE on the parent.
+    /// Creates a node. Requires the `CREATE` permission on the parent.
     Create {
         /// The node's data.
         data: Option<Bytes>,
@@ -55,37 +58,37 @@ pub enum Action {
         acl: Acl,
         /// When the node is deleted automatically.
         lifetime: Lifetime,
-        /// Whether to append a sequence number to the path: the parent's count of created children,
-        /// with at least ten digits.
+        /// Whether to append a sequence number to the path. The number says how many children were
+        /// ever created under the parent, and is padded to ten digits.
         sequential: bool,
     },
-    /// Deletes a node without children. Needs DELETE on the parent.
+    /// Deletes a node, which must have no children. Requires the `DELETE` permission on the parent.
     Delete {
         /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
-    /// Sets the data. Needs WRITE.
+    /// Sets the node's data. Requires the `WRITE` permission.
     SetData {
         /// The new data.
         data: Option<Bytes>,
         /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
-    /// Sets the ACL. Needs ADMIN.
+    /// Sets the node's ACL. Requires the `ADMIN` permission.
     SetAcl {
         /// The new ACL.
         acl: Acl,
         /// The expected [`Stat::acl_version`]; `None` accepts any.
         version: Option<u32>,
     },
-    /// Fails unless the node exists. Needs READ.
+    /// Checks that the node exists and has the expected version. Requires the `READ` permission.
     Check {
         /// The expected [`Stat::version`]; `None` accepts any.
         version: Option<u32>,
     },
     /// Creates or overwrites a node with the given counters, regardless of ACLs. The parent's count
-    /// of created children isn't changed, since it is imported too. A node that stays the same
-    /// causes no event.
+    /// of created children doesn't change, because that count is imported with the parent. An
+    /// import that leaves the node unchanged causes no event.
     Import(Box<Imported>),
 }
 
@@ -124,14 +127,14 @@ pub enum Lifetime {
     /// The node is never deleted automatically.
     #[default]
     Persistent,
-    /// The node is deleted when [`Tree::session`] ends. It can't have children.
+    /// The node is deleted when [`Tree::session`] ends. The node can't have children.
     Ephemeral,
     /// The node is deleted [`crate::limits::CONTAINER_END_MS`] after its last child was deleted.
     Container,
     /// The node is deleted this many milliseconds after its last child was deleted.
     ContainerMs(u64),
-    /// The node is deleted once it has had no children and no change of its data for this many
-    /// milliseconds.
+    /// The node is deleted after this many milliseconds during which it had no children and its
+    /// data didn't change.
     TtlMs(u64),
 }
 
@@ -142,13 +145,14 @@ pub struct Imported {
     pub data: Option<Bytes>,
     /// The node's ACL.
     pub acl: Acl,
-    /// The node's lifetime. It can't be ephemeral, because sessions can't be imported.
+    /// The node's lifetime, which can't be `Ephemeral` because sessions can't be imported.
     pub lifetime: Lifetime,
     /// The data's version.
     pub version: u32,
     /// The ACL's version.
     pub acl_version: u32,
-    /// The number of children ever created, which is also the number of the next sequential child.
+    /// The number of children ever created. This is also the sequence number that the next
+    /// sequential child gets.
     pub creates: u64,
     /// The node's creation time.
     pub created_wall_ms: u64,
@@ -163,8 +167,8 @@ pub struct Stat {
     pub create_revision: Revision,
     /// The revision that last set the node's data.
     pub mod_revision: Revision,
-    /// The revision that last created or deleted a child. Initially it is the revision that created
-    /// the node.
+    /// The revision that last created or deleted a child. Until the first child is created, this is
+    /// the revision that created the node.
     pub children_revision: Revision,
     /// The leader's wall clock when the node was created, in milliseconds since 1970.
     pub created_wall_ms: u64,
@@ -184,12 +188,12 @@ pub struct Stat {
     pub session: Option<SessionId>,
 }
 
-/// The reply to a [`Tree`] command. A failed operation is a reply and not a refusal, because it
-/// needs a revision: the failure reveals something about the state, so the caller's next read must
-/// be at least as new.
+/// The reply to a [`Tree`] command. A failed operation is reported in a reply, not as a refusal,
+/// because the caller needs the revision at which it failed. The failure reveals something about
+/// the state at that revision, so the caller's next read must not see an older state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TreeReply {
-    /// The revision that the command made, or at which it failed.
+    /// The revision that the command created, or at which the command failed.
     pub revision: Revision,
     /// A result for each operation, or the first failure.
     pub results: Result<Vec<Done>, Failure>,
@@ -200,7 +204,8 @@ pub struct TreeReply {
 pub struct Done {
     /// The path of a created node; empty for other operations.
     pub path: Bytes,
-    /// The node's counters right after it was created or set; all zeros for other operations.
+    /// The node's counters right after the operation, if the operation created the node or set its
+    /// data or ACL. Otherwise all zeros.
     pub stat: Stat,
 }
 
@@ -216,8 +221,8 @@ pub struct Failure {
 /// Why an operation failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeError {
-    /// The path is invalid (see [`super::is_valid_path`]) or too long, or a deletion names the
-    /// root.
+    /// The path is invalid (see [`super::is_valid_path`]) or too long, or the operation tries to
+    /// delete the root.
     #[error("the path is invalid or too long")]
     BadPath,
     /// The node or its parent doesn't exist. No node exists until the root has been created.
@@ -229,10 +234,12 @@ pub enum NodeError {
     /// The operation expected another version.
     #[error("the version doesn't match")]
     BadVersion,
-    /// The node exists. An import gets this only if the existing node is ephemeral.
+    /// The node already exists. An import fails with this error only if the existing node is
+    /// ephemeral.
     #[error("the node exists")]
     Exists,
-    /// The node to delete has children, or ordinary keys occupy the place of a new root.
+    /// The node to delete has children. When creating the root, this means that ordinary keys
+    /// already exist in the tree's part of the keyspace.
     #[error("the node has children")]
     HasChildren,
     /// Ephemeral nodes can't have children.

@@ -1,4 +1,4 @@
-//! The canonical forms of the tree's commands and records, for hashes.
+//! Encodes the tree's commands and records canonically, for hashing.
 
 use core::net::IpAddr;
 

@@ -1,14 +1,17 @@
-//! The tree of nodes, for protocols with a hierarchy such as ZooKeeper's.
+//! The tree of nodes, for hierarchical protocols such as ZooKeeper's.
 //!
-//! Node `/a/b` is the key `zk/a/b`. The root has the key `zk` only once it has data. A
-//! [`NodeRecord`] stores the parts of a node that its key can't; a plain leaf needs none.
+//! Node `/a/b` is stored as the key `zk/a/b`. The root's key is `zk`, and exists only if the root
+//! has data. A [`NodeRecord`] stores the metadata that a key has no fields for. A plain leaf node
+//! needs no record.
 //!
-//! Invariants, once the root has been created (the tree is "founded"):
+//! The tree is called "founded" once its root has been created. From then on, these invariants
+//! hold:
 //!
 //! - The root has a record. Every other record belongs to a live key below `zk/`.
-//! - Every key below `zk/` has a parent that isn't ephemeral, whose record counts it.
-//! - Only a [`Tree`] command puts these keys. Other commands may delete whole subtrees.
-//! - Only a container or TTL node without children has an expiry time.
+//! - Every key below `zk/` has a parent. The parent isn't ephemeral, and the parent's record counts
+//!   the key as a child.
+//! - Only a [`Tree`] command puts keys below `zk/`. Other commands may delete whole subtrees.
+//! - A node has an expiry time only if it is a container or TTL node and has no children.
 //!
 //! Read in this order: `command`, `path`, `acl`; `records`; `plan`, `apply`; `query`.
 

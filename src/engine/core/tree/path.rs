@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-/// The root's key. Every other node's key is this, followed by its path.
+/// The root's key. Every other node's key consists of this prefix and the node's path.
 pub const ROOT_KEY: &[u8] = b"zk";
 
 /// Returns the key of the node at this path.
@@ -25,7 +25,7 @@ pub fn parent_of(path: &[u8]) -> Option<&[u8]> {
     Some(if parent.is_empty() { b"/" } else { parent })
 }
 
-/// Returns the part before the last slash. For a node's key, this is its parent's key.
+/// Returns the part before the last slash. Given a node's key, this returns the parent's key.
 pub(crate) fn before_last_slash(key: &[u8]) -> Option<&[u8]> {
     key.iter().rposition(|&byte| byte == b'/').map(|slash| &key[..slash])
 }

@@ -1,4 +1,5 @@
-//! Runs a [`Tree`]'s operations on an overlay, so that a failure leaves the state unchanged.
+//! Runs the operations of a [`Tree`] command on an overlay over the state, so that a failure leaves
+//! the state unchanged.
 //!
 //! Each operation makes its checks in the same order as ZooKeeper, because that order decides which
 //! error a client gets.
@@ -21,26 +22,26 @@ pub(super) struct Planned {
     pub key: Bytes,
     /// The node; `None` if it doesn't exist.
     pub node: Option<NodeView>,
-    /// The index of the operation that determines where the node's event goes in the revision's
-    /// order: the node's last creation or deletion, or else the first change of its data. `None` if
-    /// the node's key isn't written.
+    /// The index of the operation that writes the node's key, which orders the node's event within
+    /// the revision. It is the last operation that creates or deletes the node, or, if there is
+    /// none, the first operation that changes the node's data. `None` if the key isn't written.
     pub written_by: Option<usize>,
     /// Whether to restart the expiry timer of a container or TTL node.
     pub restarts_end: bool,
     /// The node's ACL before the command.
     pub acl_before: Acl,
-    /// The parent's ACL at the node's creation, if the plan creates it.
+    /// If the plan creates the node, the ACL that the parent has at that time.
     pub parent_acl: Acl,
 }
 
-/// The net effect of operations that all succeed.
+/// The net effect of a command in which every operation succeeds.
 pub(super) struct Plan {
     pub nodes: Vec<Planned>,
     pub results: Vec<Done>,
     /// The net change in the number of ephemeral nodes that the command's session owns.
     pub owned: isize,
-    /// Bytes of the ACLs that the operations checked or deleted. If this exceeds its limit,
-    /// planning has stopped early, and the command must be refused.
+    /// The total bytes of the ACLs that the operations checked or deleted. If this total exceeds
+    /// its limit, planning has stopped early, and the command must be refused.
     pub acl_bytes: usize,
 }
 
@@ -50,7 +51,7 @@ struct Overlay<'a> {
     revision: Revision,
     wall_ms: u64,
     path_bytes_max: usize,
-    /// The index of each key in the plan's nodes.
+    /// Maps each key to its index in `plan.nodes`.
     places: BTreeMap<Bytes, usize>,
     plan: Plan,
 }
@@ -217,7 +218,8 @@ impl Overlay<'_> {
         Ok(node)
     }
 
-    /// Returns the index of a key in the plan, and reads its node from the state the first time.
+    /// Returns a key's index in the plan. On the first call for a key, loads the key's node from
+    /// the state.
     fn place(&mut self, key: Bytes) -> usize {
         *self.places.entry(key).or_insert_with_key(|key| {
             let node = self.state.node(key);
@@ -228,8 +230,9 @@ impl Overlay<'_> {
         })
     }
 
-    /// Returns the index of the path's parent in the plan. The path `/` gets the root as parent,
-    /// because it may be the prefix of a sequential child of the root.
+    /// Returns the index in the plan of the path's parent. The parent of the path `/` is taken to
+    /// be the root, because a request for a sequential child of the root may give `/` as its
+    /// prefix.
     fn parent(&mut self, path: &[u8]) -> usize {
         self.place(key_of(before_last_slash(path).unwrap_or_default()))
     }

@@ -1,4 +1,5 @@
-//! Queries about nodes. They don't check ACLs: the caller does, with [`super::Acl::allows`].
+//! Queries about nodes. These queries don't check ACLs, so the caller must check them with
+//! [`super::Acl::allows`].
 
 use bytes::Bytes;
 
@@ -37,7 +38,7 @@ impl Query for Node<'_> {
 }
 
 impl State {
-    /// Puts a node together from its key and its record.
+    /// Assembles a node from its key and its record.
     pub(super) fn node(&self, key: &[u8]) -> Option<NodeView> {
         let is_root = key == ROOT_KEY;
         let stored = self.keyspace.get(key);
@@ -65,12 +66,12 @@ impl State {
     }
 }
 
-/// Lists the children of the node at this path, which must exist. The cost grows with their number,
-/// not with that of deeper nodes. Answer: [`Names`].
+/// Lists the children of the node at this path, which must exist. The cost grows with the number of
+/// direct children, and not with the number of deeper descendants. Answer: [`Names`].
 #[derive(Clone, Copy, Debug)]
 pub struct Children<'a>(pub &'a [u8]);
 
-/// The names of a node's children. Shares the state's memory.
+/// The names of a node's children. The list shares its memory with the state.
 #[derive(Clone, Debug, Default)]
 pub struct Names {
     keys: Vec<PackedVersion>,
@@ -105,7 +106,8 @@ impl Query for Children<'_> {
     }
 }
 
-/// Counts all nodes below this path. It visits each of them, unless the path is the root.
+/// Counts all nodes below this path. The query visits each of those nodes, unless the path is the
+/// root.
 #[derive(Clone, Copy, Debug)]
 pub struct Descendants<'a>(pub &'a [u8]);
 

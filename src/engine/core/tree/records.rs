@@ -1,4 +1,4 @@
-//! Stores the metadata of nodes that doesn't fit in their keys' versions.
+//! Stores the node metadata that a key's version has no fields for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,23 +15,24 @@ use crate::limits::CONTAINER_END_MS;
 use crate::span::below;
 use crate::version::KeyVersion;
 
-/// Approximate memory of a record or a shared ACL, excluding its key or entries.
+/// The approximate memory overhead of one record or one shared ACL, in bytes. It excludes the
+/// record's key and the ACL's entries.
 const RECORD_BYTES: usize = 192;
 
-/// The parts of a node that its key doesn't store. See [`super::Stat`].
+/// A node's metadata that isn't stored with its key. See [`super::Stat`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeRecord {
     /// How many children were ever created.
     pub creates: u64,
     /// The revision that last created or deleted a child.
     pub children_revision: Revision,
-    /// The node's creation time. Its key only stores the time of the last change.
+    /// The node's creation time. The node's key stores only the time of the last change.
     pub created_wall_ms: u64,
-    /// If the node's data was imported, the time at which it was set in the source system. If 0,
-    /// the key's own write time applies.
+    /// If the node's data was imported, the time at which the source system last set the data. If
+    /// this is 0, the time at which the key was last written is used instead.
     pub imported_wall_ms: u64,
-    /// The offset from the number of times that the node's key was overwritten to the node's data
-    /// version. Wraps around.
+    /// The node's data version minus the number of times that its key was overwritten, in wrapping
+    /// arithmetic.
     pub version_ahead: u32,
     /// How often the ACL was set.
     pub acl_version: u32,
@@ -44,15 +45,15 @@ pub struct NodeRecord {
 }
 
 impl NodeRecord {
-    /// Returns the default record for a node that has no stored record, derived from its key.
+    /// Derives a default record from a node's key, for a node that has no stored record.
     pub(super) fn implied<B>(key: &KeyVersion<B>) -> Self {
         let lifetime = if key.session.is_some() { Lifetime::Ephemeral } else { Lifetime::Persistent };
         Self { children_revision: key.create_revision, created_wall_ms: key.wall_ms, lifetime, ..Self::default() }
     }
 }
 
-/// A record with the node's number of children. Snapshots don't store that number: a restore
-/// recounts it.
+/// A node's record, together with the node's number of children. Snapshots don't store that number,
+/// so a restore counts the children again.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counted {
     pub record: NodeRecord,
@@ -60,8 +61,8 @@ pub(crate) struct Counted {
 }
 
 impl Counted {
-    /// Returns the delay after which the node expires if nothing changes, or `None` if it doesn't
-    /// expire.
+    /// Returns the time after which the node expires if nothing changes, or `None` if the node
+    /// doesn't expire.
     pub fn ends_after_ms(&self) -> Option<u64> {
         match self.record.lifetime {
             _ if self.children > 0 => None,
@@ -82,8 +83,8 @@ pub(crate) struct Records {
     acls: OrdMap<Acl, u64>,
     /// The number of nodes, excluding the root.
     pub descendants: u64,
-    /// Approximate memory use, in bytes. A shared ACL counts once for each record, since snapshots
-    /// repeat it.
+    /// Approximate memory use, in bytes. A shared ACL counts once for each record that uses it,
+    /// since a snapshot stores a copy of the ACL with each record.
     pub memory: u64,
 }
 
@@ -126,8 +127,8 @@ impl Records {
         before.record.acl.clone()
     }
 
-    /// Updates the parent's record after a child was deleted. Returns `None` if the parent was
-    /// deleted first.
+    /// Updates the parent's record after a child was deleted. Returns `None` if the parent has
+    /// already been deleted.
     pub fn child_deleted(&mut self, parent: &[u8], revision: Revision) -> Option<&Counted> {
         let parent = Arc::make_mut(self.by_key.get_mut(parent)?);
         parent.children -= 1;
@@ -159,7 +160,8 @@ impl Records {
         }
     }
 
-    /// Returns the same records, with the children counted from the keys.
+    /// Returns a copy of the records, in which each node's number of children is recounted from the
+    /// keyspace.
     ///
     /// # Errors
     /// If the records and keys don't form a valid tree.

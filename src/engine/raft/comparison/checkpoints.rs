@@ -1,12 +1,13 @@
-//! Remembers the state's hash at the newest applied indexes.
+//! Remembers the state's hash after each of the most recently applied entries.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
 use ringfence_proto::peer::Checkpoint;
 
-/// Maximum number of stored hashes. They take 512 KiB, and cover some seconds of full load. Members
-/// that are further apart compare after the slower one has caught up.
+/// Maximum number of stored hashes. This many hashes take 512 KiB, and cover a few seconds at full
+/// load. If two members are more entries apart than this, they compare hashes only after the slower
+/// member has caught up.
 const CHECKPOINTS_MAX: usize = 1 << 16;
 
 /// The hashes at consecutive indexes. Clones share their state.
@@ -22,7 +23,8 @@ struct Inner {
 }
 
 impl Checkpoints {
-    /// Records the hash after the next entry.
+    /// Records the state's hash after the entry at `index`, which must be the next entry, was
+    /// applied.
     pub fn applied(&self, index: u64, hash: u64) {
         let mut inner = self.inner.lock();
         if inner.hashes.len() == CHECKPOINTS_MAX {
@@ -37,8 +39,8 @@ impl Checkpoints {
         *self.inner.lock() = Inner { newest_index: index, hashes: VecDeque::from([hash]) };
     }
 
-    /// Returns the checkpoint at `index`, or the newest one if `index` isn't applied yet. Returns
-    /// `None` if the hash is so old that it was evicted.
+    /// Returns the checkpoint at `index`, or the newest checkpoint if `index` isn't applied yet.
+    /// Returns `None` if the hash at `index` was already evicted.
     pub fn up_to(&self, index: u64) -> Option<Checkpoint> {
         let inner = self.inner.lock();
         let index = index.min(inner.newest_index);

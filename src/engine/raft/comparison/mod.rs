@@ -1,15 +1,17 @@
-//! Compares this member's state with the other members', and quarantines it if it differs.
+//! Compares this member's state with the other members' states, and quarantines this member if its
+//! state has diverged.
 //!
-//! Raft never compares committed entries. After a rolled-back disk, or a bug in `apply`, members
-//! could therefore give different answers for ever. So each member asks all others for their
-//! state's hash at an index that both have applied.
+//! Raft never compares committed entries. If a disk was rolled back or `apply` has a bug, members
+//! could therefore give different answers for ever. So each member asks every other member for its
+//! state's hash, at an index that both members have applied.
 //!
-//! | This member differs from | It then | |---|---|
-//! | a majority of voters that agree | neither serves nor votes, also after a restart |
-//! | the leader, without such a majority | refuses linearizable reads, and keeps voting |
+//! - If a majority of the voters agree with each other and differ from this member, this member
+//!   quarantines itself: it neither serves clients nor votes, even after a restart.
+//! - If there is no such majority but this member differs from the leader, this member refuses
+//!   linearizable reads. It keeps voting.
 //!
-//! A member only ever quarantines itself. A member that is silent, or too old to compare, blocks
-//! nothing.
+//! A member never quarantines another member. Nothing is blocked by a member that doesn't answer,
+//! or that runs a release without this comparison.
 
 mod checkpoints;
 mod verdict;
@@ -46,7 +48,7 @@ use crate::{
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
 /// The longest wait for a member's answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
-/// The longest that a quarantined leader tries to hand leadership over.
+/// The maximum time for which a quarantined leader tries to hand leadership over.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Compares this member's state hash with those of the other members. Clones share their state.
@@ -62,14 +64,14 @@ struct Inner {
     checkpoints: Checkpoints,
     /// Whether this member has compared its state at least once since it started and caught up.
     has_compared: AtomicBool,
-    /// This member differs from the leader, or from a majority.
+    /// Whether this member's state differs from the leader's, or from the state of a majority.
     differs: AtomicBool,
     /// Whether this member is quarantined. The lock is held while the member enters quarantine.
     quarantined: tokio::sync::Mutex<bool>,
     have_run: Mutex<BTreeSet<u64>>,
 }
 
-/// The cluster as this member's Raft knows it.
+/// The cluster's members and leader, according to this member's Raft instance.
 struct View {
     /// The other members' peer addresses.
     others: BTreeMap<u64, String>,
@@ -78,8 +80,8 @@ struct View {
 }
 
 impl Comparison {
-    /// Creates the comparison. If this member was quarantined in an earlier run, raises that alarm
-    /// again.
+    /// Creates the comparison. If this member was quarantined in an earlier run, raises the
+    /// quarantine alarm again.
     pub fn new(
         administrator: Administrator,
         admission: Admission,
@@ -103,7 +105,7 @@ impl Comparison {
         Self { inner: Arc::new(inner) }
     }
 
-    /// Compares until the member stops, and calls `after_each` after each comparison.
+    /// Runs comparisons until the member stops, and calls `after_each` after each comparison.
     pub async fn run(self, after_each: impl Fn() + Send) {
         loop {
             let compared = async {
@@ -119,22 +121,23 @@ impl Comparison {
         }
     }
 
-    /// Whether this member may answer a linearizable read at `index`. The first read after a start
-    /// waits for a comparison.
+    /// Whether this member may answer a linearizable read at `index`. The first read after the
+    /// member starts waits for a comparison.
     pub async fn allows_read(&self, index: u64) -> bool {
         if !self.inner.has_compared.load(Ordering::Acquire) {
-            // Compare in a separate task, so that cancelling the read can't interrupt a quarantine.
+            // Compare in a separate task, so that cancelling the read can't interrupt this member
+            // while it enters quarantine.
             let _ = Runtime::spawn(self.clone().compare_at(index)).await;
         }
         self.inner.has_compared.load(Ordering::Acquire) && !self.inner.differs.load(Ordering::Acquire)
     }
 
-    /// Whether this member differs from the leader, or from a majority.
+    /// Whether this member's state differs from the leader's, or from the state of a majority.
     pub fn differs(&self) -> bool {
         self.inner.differs.load(Ordering::Acquire)
     }
 
-    /// Returns the members that this member has seen take part in raft since it started.
+    /// Returns the members that have been seen taking part in Raft since this member started.
     pub fn have_run(&self) -> BTreeSet<u64> {
         self.inner.have_run.lock().clone()
     }
@@ -153,9 +156,9 @@ impl Comparison {
         pb::CompareResponse { instance, stage, checkpoint, leads_without_it }
     }
 
-    /// Whether this member is the leader, and its log ends before `index`, which another member has
-    /// applied. A leader that a majority still confirms must have every committed entry, so this
-    /// reveals diverged histories.
+    /// Whether this member is the leader although its log ends before `index`, an index that
+    /// another member has applied. A leader that a majority still confirms must have every
+    /// committed entry, so a true result means that the two members' histories have diverged.
     async fn leads_without(&self, index: u64) -> bool {
         let raft = &self.inner.administrator.raft;
         let leads = raft.server_metrics().borrow_watched().state == ServerState::Leader;
@@ -180,8 +183,8 @@ impl Comparison {
         }
     }
 
-    /// Compares once with all members. With `is_urgent`, it ends as soon as the leader and a
-    /// majority agree with this member.
+    /// Compares this member's state once with that of every other member. If `is_urgent` is true,
+    /// stops as soon as the leader and a majority agree with this member.
     async fn compare(&self, is_urgent: bool) {
         let own = self.inner.admission.node;
         let Some(applied) = self.inner.checkpoints.up_to(u64::MAX).map(|newest| newest.index) else { return };
@@ -206,7 +209,8 @@ impl Comparison {
                 break;
             }
         }
-        // A follower that differs from this leader raises its own alarm.
+        // If this member is the leader, it can't differ from the leader, so clear that alarm. A
+        // follower with a different state raises its own alarm.
         if view.leader == Some(own) {
             self.note_leader(own, Finding::Same(applied)).await;
         }
@@ -223,8 +227,8 @@ impl Comparison {
         }
     }
 
-    /// Asks members for their checkpoints at `index`. Only members that take part in Raft, and have
-    /// this cluster's instance id, return one.
+    /// Asks members for their checkpoints at `index`. A member returns a checkpoint only if it
+    /// takes part in Raft and has this cluster's instance id.
     fn ask<'a>(
         &'a self,
         view: &'a View,
@@ -253,8 +257,8 @@ impl Comparison {
         })
     }
 
-    /// Asks the opposing members for their hashes at one index, to learn whether they agree with
-    /// each other.
+    /// Asks the members that disagree with this member for their hashes at a common index, to learn
+    /// whether they agree with each other.
     async fn outvoted_by(&self, view: &View, findings: &BTreeMap<u64, Finding>, applied: u64) -> Option<BTreeSet<u64>> {
         let opponents = verdict::opponents(findings, applied);
         if !verdict::is_majority(&view.voters, &opponents) {

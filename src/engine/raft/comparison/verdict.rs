@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How another member's state relates to this member's.
+/// The result of comparing another member's state with this member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The hashes at this index are equal.
     Same(u64),
     /// The hashes at this index differ.
     Differs(u64),
-    /// The other member is a leader that a majority confirms, but it lacks entries that this member
-    /// has applied. The value is its last applied index.
+    /// The other member is the leader and a majority confirms that, but it lacks entries that this
+    /// member has applied. The value is the leader's last applied index.
     LeadsWithout(u64),
-    /// The other member has applied only up to this index, and this member no longer has its own
-    /// hash for it.
+    /// The other member has applied the log only up to this index, and this member has already
+    /// evicted its own hash for that index.
     Behind(u64),
 }
 
@@ -30,23 +30,26 @@ impl Finding {
     }
 }
 
-/// Whether `members` are a majority of each set of voters. There are two sets during a change.
+/// Whether `members` are a majority in each set of voters. There are two sets during a membership
+/// change, and otherwise one.
 pub fn is_majority(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
     !voters.is_empty() && voters.iter().all(|set| 2 * set.intersection(members).count() > set.len())
 }
 
-/// Returns the members that may outvote this member: those whose state differs, and, if the leader
-/// lacks entries that this member has applied, those that lack them too.
+/// Returns the members that may outvote this member. These are the members whose state differs from
+/// this member's. If the leader lacks entries that this member has applied, they also include every
+/// member that has applied fewer entries than this member.
 pub fn opponents(findings: &BTreeMap<u64, Finding>, applied: u64) -> BTreeSet<u64> {
     let leader_lacks = findings.values().any(|finding| matches!(finding, Finding::LeadsWithout(_)));
     let opposes = |finding: &Finding| finding.is_difference() || (leader_lacks && finding.index() < applied);
     findings.iter().filter(|(_, finding)| opposes(finding)).map(|(id, _)| *id).collect()
 }
 
-/// Finds a majority that agrees on another history than this member's. `own` and `hashes` must be
-/// taken at the same index.
+/// Finds a majority whose members share a history that differs from this member's history. `own`
+/// and `hashes` must be hashes at the same index.
 ///
-/// The members must agree with each other: if a bug makes all states differ, nobody is outvoted.
+/// The majority's members must agree with each other: if a bug makes all states differ, no member
+/// is outvoted.
 pub fn outvoted_by(
     voters: &[BTreeSet<u64>],
     findings: &BTreeMap<u64, Finding>,

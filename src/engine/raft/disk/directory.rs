@@ -1,4 +1,5 @@
-//! The data directory: its durability across power cuts, its files' ownership, and its contents.
+//! Helpers for the data directory: they make the directory survive power cuts, set the owner of its
+//! files, and list its contents.
 
 use std::{
     fs::{self, File, Metadata, Permissions},
@@ -15,9 +16,11 @@ use crate::engine::rules::{Rule, kept};
 pub const RESTORING: &str = "restoring";
 /// The file that a process locks while it uses the data directory.
 pub const LOCK: &str = "lock";
-/// All names that a member creates in the directory. Only former versions create `log.tail`.
+/// The names of all files and subdirectories that a member creates in the directory. Only older
+/// releases create `log.tail`.
 const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
-/// Other names that a new volume may hold, besides hidden files.
+/// The names of files and directories that may already exist on a fresh volume. Hidden files are
+/// allowed too.
 const OF_VOLUMES: [&str; 7] = [
     "lost+found",
     "System Volume Information",
@@ -28,10 +31,10 @@ const OF_VOLUMES: [&str; 7] = [
     "quota.group",
 ];
 
-/// Creates a directory and any missing ancestors. They are durable when this returns.
+/// Creates a directory and any missing ancestors. They are durable when this function returns.
 ///
 /// # Errors
-/// If it can't be created or synced.
+/// If a directory can't be created or synced.
 pub fn make(path: &Path) -> io::Result<()> {
     create(path)?;
     sync_names(path)
@@ -41,7 +44,7 @@ pub fn make(path: &Path) -> io::Result<()> {
 /// innermost first.
 ///
 /// # Errors
-/// If one can't be created.
+/// If a directory can't be created.
 pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     let missing = path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
     let missing: Vec<PathBuf> = missing.map(Path::to_owned).collect();
@@ -50,8 +53,9 @@ pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(missing)
 }
 
-/// Makes the entries of a directory and all its ancestors durable, even if another process created
-/// them. Otherwise a power cut could lose the directory with all its synced data.
+/// Syncs the parent of a directory and all further ancestors, so that the directory's path is
+/// durable even if another process created it. Otherwise a power cut could lose the directory,
+/// along with all the data that was synced in it.
 ///
 /// # Errors
 /// Any I/O error from the disk.
@@ -68,8 +72,8 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
         }
         synced.push(above);
         match File::open(above).and_then(|directory| directory.sync_all()) {
-            // Under systemd, only root may open the parent directory. Sync the whole file system
-            // instead. That may take long, so do it only before the log exists.
+            // Under systemd, the parent directory may be readable only by root. Sync the whole file
+            // system instead. That may take long, so do it only if the log doesn't exist yet.
             Err(error) if error.kind() == ErrorKind::PermissionDenied => {
                 if !path.join("log").exists() {
                     rustix::fs::syncfs(File::open(path)?)?;
@@ -83,8 +87,8 @@ pub fn sync_names(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Lists a data directory. Returns the names that a member created, and the first foreign name, if
-/// any. Names that are normal on a new volume don't count as foreign.
+/// Lists a data directory. Returns the names that a member created, and the first unexpected name,
+/// if any. Names that are normal on a fresh volume aren't treated as unexpected.
 ///
 /// # Errors
 /// If the directory can't be read.
@@ -102,8 +106,8 @@ pub fn contents(path: &Path) -> io::Result<(Vec<&'static str>, Option<String>)> 
     Ok((own, other))
 }
 
-/// Transfers the member's files that root created to the directory's owner, so that a server
-/// running as that user can use them.
+/// If root created any of the member's files, makes the directory's owner the owner of those files
+/// too, so that a server running as that user can use them.
 ///
 /// # Errors
 /// Any I/O error from the disk.
@@ -126,8 +130,8 @@ fn give_below(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Transfers a file or directory that root created to the owner of its parent, if that is another
-/// user.
+/// If root created this file or directory, and its parent directory belongs to another user, makes
+/// that user the owner.
 ///
 /// # Errors
 /// Any I/O error from the disk.
@@ -156,13 +160,13 @@ pub fn give_to_owner(path: &Path) -> io::Result<()> {
 
 fn give(file: &File, owner: &Metadata) -> io::Result<()> {
     let found = file.metadata()?;
-    // Change only files that root owns. Skip files with a second hard link: a user could have
-    // linked any file here in order to become its owner.
+    // Change only files that root owns. Skip files that have a second hard link: a user could have
+    // hard-linked any of root's files into this directory in order to become that file's owner.
     if found.uid() != 0 || (found.is_file() && found.nlink() > 1) {
         return Ok(());
     }
-    // Kubernetes grants access to a volume through its group. If the directory is group-writable,
-    // make the file so too.
+    // Kubernetes grants access to a volume through the volume's group. So if the directory is
+    // group-writable, make the file group-writable too.
     let shared = match owner.mode() & 0o2020 {
         bits if bits & 0o020 == 0 || owner.gid() == 0 => 0,
         bits if found.is_dir() => 0o070 | bits,

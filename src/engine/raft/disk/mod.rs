@@ -67,7 +67,8 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let at = |error| start_error(&path, error);
     let in_log = |error| match Flaw::of(&error, &path.join("log").join("db")) {
         Some(flaw) => damaged(flaw),
-        // The database has its own lock, which still holds if the file `lock` was deleted.
+        // sled locks the database too. That lock still detects a running server if the file named
+        // `lock` was deleted.
         None if error.kind() == io::ErrorKind::WouldBlock => StartError::InUse { path: path.clone() },
         None => at(error),
     };
@@ -115,12 +116,13 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     Ok(Disk { identity, log, snapshots, free_space, stall, growth, lock })
 }
 
-/// For panic hooks: describes a panic as a damaged log, if this thread is opening one.
+/// For panic hooks: if the panicking thread is opening a log, returns an error that reports the log
+/// as damaged.
 pub fn damage_behind_panic() -> Option<StartError> {
     crate::engine::disk::damage_behind_panic().map(damaged)
 }
 
-/// Locks the directory for this process, until the file is closed.
+/// Locks the directory for this process. The lock is held until the returned file is closed.
 ///
 /// # Errors
 /// See [`StartError`].
@@ -134,7 +136,7 @@ pub fn lock(directory: &Path) -> Result<File, StartError> {
     }
 }
 
-/// Writes the identity of an empty disk.
+/// Writes the identity record to an empty disk.
 fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result<pb::Identity> {
     let identity = pb::Identity {
         format: file_format(0),
@@ -148,7 +150,8 @@ fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result
     Ok(identity)
 }
 
-/// Checks that the stored identity is this node's, in a format that this version reads.
+/// Checks that the stored identity belongs to this node, and that this release can read the data's
+/// format.
 fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
     let path = path.to_owned();
     if found.format > FORMAT {

@@ -1,13 +1,13 @@
 //! Decides whether a disk is complete, is empty, or must be refused. The server, `ringfenced check`
-//! and the simulation share this verdict.
+//! and the simulation all use this code.
 //!
-//! A member that forgot a vote or an acknowledged entry could help to elect a leader that lacks
+//! A member that has lost a vote or an acknowledged entry could help to elect a leader that lacks
 //! committed entries. An empty disk is safe, because its member waits for
-//! [readmission](crate::readmission). A disk with only a part of its data looks like a complete one
-//! to Raft, so it must be refused. Three steps find that:
+//! [readmission](crate::readmission). But Raft can't tell a disk that has lost only part of its
+//! data from a complete disk, so such a disk must be refused. Three checks detect a partial loss:
 //!
 //! 1. [`expect_files`] finds missing and emptied files, before anything is opened or written.
-//! 2. The log's engine finds files that are cut short or come from another log.
+//! 2. The log's engine finds files that are truncated or belong to another log.
 //! 3. [`Contents::verdict`] compares the identity, the log and the snapshots with each other.
 
 use std::{fs, io, path::Path};
@@ -31,10 +31,10 @@ pub enum Verdict {
     Refused(Flaw),
 }
 
-/// Checks that a data directory lacks none of its log's files. Changes nothing.
+/// Checks that none of the log's files is missing from a data directory. Changes nothing.
 ///
 /// # Errors
-/// A [`Flaw`] that names the file; otherwise the disk's I/O error.
+/// A [`Flaw`] that names the missing file, or an I/O error from the disk.
 pub fn expect_files(directory: &Path) -> io::Result<()> {
     let mut has_snapshots = false;
     if let Ok(entries) = fs::read_dir(directory.join("snapshots")) {
@@ -47,7 +47,7 @@ pub fn expect_files(directory: &Path) -> io::Result<()> {
 
 /// The readable contents of a disk.
 pub struct Contents<'a> {
-    /// The identity, which a first start writes before anything else.
+    /// The identity record. On its first start, a member writes this record before anything else.
     pub identity: Option<&'a Identity>,
     /// The log.
     pub log: &'a Scan,
@@ -58,7 +58,8 @@ pub struct Contents<'a> {
 }
 
 impl Contents<'_> {
-    /// Decides whether the disk is usable. Flaws name files below `directory`.
+    /// Decides whether the disk is usable. `directory` is used only to build the file paths in a
+    /// `Flaw`.
     pub fn verdict(&self, directory: &Path) -> Verdict {
         let Self { identity, log, covered, unreadable } = *self;
         let refused = |name: &str, what: &str| Verdict::Refused(Flaw::new(&directory.join(name), what));
@@ -85,8 +86,9 @@ impl Contents<'_> {
                 None => refused("snapshots", &what),
             };
         }
-        // Count the snapshot towards the log's end. After a snapshot is installed, the commit index
-        // may become durable before the log is purged up to it.
+        // Use the snapshot's last index as the log's end if that index is greater. After a snapshot
+        // is installed, the commit index may become durable before the purge that advances the
+        // log's end to the snapshot.
         let end = log.end().max(covered);
         if let Some(committed) = log.committed.map(|id| id.index).filter(|committed| end < Some(*committed)) {
             let end = end.unwrap_or(0);

@@ -1,13 +1,16 @@
-//! Rule 5 of the [database](super::sled): counts what sled may have written since the last sync.
+//! Implements rule 5 of the [database](super::sled), by estimating how many bytes sled may have
+//! written since the last sync.
 //!
-//! sled writes far more than it is given. Eight appended chunks split a leaf, which rewrites 17
-//! chunks and an index node. Each split also lets sled's cleaner move two older leaves, of up to
-//! nine chunks each. That is 35 chunks for eight changes, and removals cost no more.
+//! sled writes far more bytes than it is given. Appending eight chunks splits a leaf of sled's
+//! tree, which rewrites 17 chunks and an index node. Each split also lets sled's cleaner move two
+//! older leaves, of up to nine chunks each. So eight changes may rewrite 35 chunks. Removals cost
+//! no more than appends.
 //!
-//! So a change counts as its own bytes, five times the log's largest chunk, and a share of the
-//! index nodes. The budget is half a segment. The other half covers a split that was paid for
-//! before the last sync, and the padding at a segment's end. Together they stay within one
-//! segment's length, and so touch at most two segments.
+//! Each change is therefore charged its own bytes, plus five times the size of the log's largest
+//! chunk, plus a share of the index nodes. The budget is half a segment. The other half is a margin
+//! for the padding at a segment's end, and for a split whose changes were charged before the last
+//! sync. So the writes between two syncs total at most one segment's length, and touch at most two
+//! segments.
 
 use std::collections::VecDeque;
 
@@ -20,18 +23,18 @@ const OVERHEAD_BYTES: usize = 1024;
 pub struct Budget {
     bytes_max: usize,
     spent: usize,
-    /// The candidates for the log's largest chunk, as `(index, bytes)`. Each is larger than all
-    /// later ones, so the first is the current maximum.
+    /// The chunks that are, or may after a purge become, the log's largest chunk, as
+    /// `(index, bytes)`. The sizes are in descending order, so the first is the current maximum.
     largest: VecDeque<(u64, usize)>,
 }
 
 impl Budget {
-    /// Creates the budget of a database with segments of this size.
+    /// Creates the budget for a database with segments of this size.
     pub fn new(segment_bytes: usize) -> Self {
         Self { bytes_max: segment_bytes / 2, spent: 0, largest: VecDeque::new() }
     }
 
-    /// Records that the log holds a chunk of this size, until the record at `index` is purged.
+    /// Notes that the log holds a chunk of this size until the record at `index` is purged.
     pub fn stored(&mut self, mut index: u64, bytes: usize) {
         while let Some((smaller, _)) = self.largest.pop_back_if(|(_, size)| *size <= bytes) {
             index = index.max(smaller);
@@ -39,13 +42,14 @@ impl Budget {
         self.largest.push_back((index, bytes));
     }
 
-    /// Records that the log holds no record before `first`.
+    /// Notes that the records before index `first` have been purged.
     pub fn purged(&mut self, first: u64) {
         while self.largest.pop_front_if(|(index, _)| *index < first).is_some() {}
     }
 
-    /// Charges a change of `bytes` to the budget. Returns false if the caller must sync first; the
-    /// change is then charged to a fresh budget.
+    /// Charges a change of `bytes` to the budget. Returns false if the caller must sync before
+    /// making the change. In that case the budget is reset, and the change is charged to the new
+    /// budget.
     pub fn spend(&mut self, bytes: usize) -> bool {
         let largest = self.largest.front().map_or(0, |(_, size)| *size);
         let cost = bytes + CHUNKS_REWRITTEN * largest + OVERHEAD_BYTES;
@@ -54,7 +58,7 @@ impl Budget {
         fits
     }
 
-    /// Starts the count again, after a sync.
+    /// Resets the budget after a sync.
     pub fn refill(&mut self) {
         self.spent = 0;
     }

@@ -1,11 +1,12 @@
-//! The layout of a record in the [database](super::sled). It is cut into chunks, each stored under
-//! the record's index and the chunk's number.
+//! The layout of a record in the [database](super::sled). A record is split into chunks. Each
+//! chunk's key consists of the record's index and the chunk's number.
 
 use std::io;
 
 use bytes::{Bytes, BytesMut};
 
-/// Bytes of a key in the log's tree: the index, then the number of the chunk, both big-endian.
+/// The length of a key in the log's tree. A key is the record's index followed by the chunk's
+/// number, both big-endian.
 const KEY_BYTES: usize = 12;
 /// The size of the length prefix in a record's first chunk.
 pub const LENGTH_BYTES: usize = 4;
@@ -23,7 +24,7 @@ impl Joined {
     /// Adds a chunk, given its [parsed key](parse_key).
     ///
     /// # Errors
-    /// If the chunk isn't the next one of the record.
+    /// If the chunk isn't the record's next chunk.
     pub fn add(&mut self, (index, chunk): (u64, u32), value: &[u8]) -> io::Result<()> {
         if chunk != self.next_chunk || (chunk > 0 && index != self.index) {
             return Err(incomplete(index, "lacks a chunk"));
@@ -69,7 +70,7 @@ pub fn key(index: u64, chunk: u32) -> [u8; KEY_BYTES] {
 /// Splits a key into the record's index and the chunk's number.
 ///
 /// # Errors
-/// If the key has another length.
+/// If the key has the wrong length.
 pub fn parse_key(key: &[u8]) -> io::Result<(u64, u32)> {
     let parsed = key
         .split_first_chunk::<8>()

@@ -1,13 +1,16 @@
-//! The log on a disk: the [database](super::sled), and the [marker](super::sync_marker) that shows
-//! whether the database has lost anything. See `docs/decisions/the-log-in-sled.md`.
+//! The log on a disk. It consists of the [database](super::sled), and a
+//! [marker](super::sync_marker) file that reveals whether the database has lost data. See
+//! `docs/decisions/the-log-in-sled.md`.
 //!
-//! Invariants, which hold after any crash:
+//! These invariants hold after any crash:
 //!
-//! - The marker's batch is durable in the database.
-//! - If the database's last batch is the marker's, its digest is the marker's too.
-//! - A database with an id has a marker, and a marker's id is in the database.
-//! - A former version's [tail] stays until the database and the marker have durably
-//!   replaced it.
+//! - The batch that the marker names is durable in the database.
+//! - If the marker names the database's last batch, the marker's digest equals the database's
+//!   digest.
+//! - If the database has an id, the marker exists. If the marker has an id, the database has the
+//!   same id.
+//! - An older release's [tail] file is kept until its batches are durable in the database, and the
+//!   marker is durable too.
 
 use std::{
     cell::RefCell,
@@ -34,16 +37,18 @@ thread_local! {
     static OPENING: RefCell<Option<PathBuf>> = const { RefCell::new(None) };
 }
 
-/// Describes a panic on this thread as damage, if the thread is opening a database. sled panics at
-/// some kinds of damage, and release builds can't catch panics, so a panic hook must ask.
+/// If this thread is opening a database, returns a `Flaw` that reports the current panic as damage
+/// to that database. sled panics at some kinds of damage, and release builds can't catch panics, so
+/// a panic hook must call this function.
 pub fn damage_behind_panic() -> Option<Flaw> {
     OPENING.take().map(|path| Flaw::new(&path.join("db"), "it can't be opened: the database's own checks fail"))
 }
 
 /// The log on a disk.
 pub struct DiskEngine {
-    /// Readers take the lock too: sled rewrites pages during reads, which the write budget (rule 5
-    /// in `sled.rs`) must not miss, and no reader may see half of a record.
+    /// Readers take this lock too, for two reasons. A reader must not see a half-written record.
+    /// Also, sled rewrites pages during reads, and the write budget (rule 5 in `sled.rs`) must
+    /// account for those writes.
     log: Mutex<Log>,
     /// The database's directory.
     path: PathBuf,
@@ -56,7 +61,7 @@ struct Log {
 }
 
 impl Log {
-    /// Ends the batch: makes it durable, and then notes it in the marker.
+    /// Ends the current batch: makes the batch durable, and then records its number in the marker.
     fn sync(&mut self) -> io::Result<()> {
         let Self { database, marker } = self;
         database.end_batch()?;
@@ -65,11 +70,13 @@ impl Log {
 }
 
 impl DiskEngine {
-    /// Opens the database in this directory, or creates it. The parent must exist. If a former
-    /// version left a tail, its batches are copied into the database; see [`Self::remove_tail`].
+    /// Opens or creates the database in this directory. The parent directory must exist. If an
+    /// older release left a `log.tail` file, the batches in that file are copied into the database;
+    /// see [`Self::remove_tail`].
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] if durable data are gone; otherwise the disk's I/O error.
+    /// [`io::ErrorKind::InvalidData`] if data that was durable is missing, or an I/O error from the
+    /// disk.
     pub fn open(path: &Path) -> io::Result<Self> {
         layout::expect_complete(path, None)?;
         OPENING.set(Some(path.to_owned()));
@@ -78,7 +85,7 @@ impl DiskEngine {
         let mut database = opened?;
         let (marked, tail) = (Marked::read(path)?, Tail::open(path, database.number())?);
         // Run these checks before writing any batch. Otherwise each refused start would raise the
-        // database's batch number, until the checks passed despite the loss.
+        // database's batch number, and the checks would eventually pass although data was lost.
         expect_one_log(path, &database, tail.as_ref(), marked)?;
         expect_all_batches(path, &database, tail.as_ref(), marked)?;
         let mut marker = SyncMarker::open(path, marked)?;
@@ -93,8 +100,9 @@ impl DiskEngine {
         Ok(Self { log: Mutex::new(Log { database, marker }), path: path.to_owned(), open_files: OpenFiles::of(path)? })
     }
 
-    /// Deletes a former version's tail, which [`Self::open`] has copied. Call it once the directory
-    /// is accepted, so that a refused one keeps its files.
+    /// Deletes an older release's `log.tail`, which [`Self::open`] has copied into the database.
+    /// Call this method only after the directory has passed all checks, so that a refused directory
+    /// keeps its files.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -135,8 +143,8 @@ fn expect_all_batches(
 ) -> Result<(), Flaw> {
     let (marker, last) = (beside(path, sync_marker::SUFFIX), tail.map_or(database.number(), |tail| tail.last));
     let Some(Marked { number, digest, .. }) = marked else {
-        // A missing marker is acceptable only in a new log. Versions with a `log.tail` wrote no
-        // marker until their second batch, so allow them one batch.
+        // A missing marker is acceptable only in a new log. Releases that used `log.tail` wrote no
+        // marker until their second batch, so a log with a tail may have one batch and no marker.
         if database.id().is_some() || last > u64::from(tail.is_some()) {
             return Err(Flaw::new(&marker, "it is missing or damaged, so a lost end of the log would go unnoticed"));
         }
@@ -168,8 +176,8 @@ impl LogEngine for DiskEngine {
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
         let mut log = self.log.lock();
         let next = log.database.remove_some(indexes.clone())?;
-        // Sync only after the last slice. Earlier slices become durable with the next batch, or
-        // when the write budget forces a sync.
+        // Sync only after the purge's last slice of records is removed. The earlier removals become
+        // durable with the next batch, or when the write budget forces a sync.
         if next == indexes.end {
             log.sync()?;
         }

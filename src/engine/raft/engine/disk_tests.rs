@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use super::{DiskEngine, create, damage_behind_panic};
 use crate::engine::{Flaw, LogEngine, Mark, Write};
 
-/// The smallest segment size that a released version used. Small segments make sled reuse its file
-/// soonest.
+/// The smallest segment size that any release used. Small segments make sled reuse the space in its
+/// file sooner.
 const SEGMENT_BYTES: usize = 512 << 10;
 
 fn record(index: u64, bytes: usize) -> Bytes {
@@ -24,8 +24,8 @@ fn append(index: u64, bytes: usize) -> Write {
     Write::Append { index, record: record(index, bytes) }
 }
 
-/// Creates a temporary directory, in memory if possible. These tests cut no power, and real syncs
-/// would take most of their time.
+/// Creates a temporary directory, in memory if possible. These tests don't simulate power cuts, and
+/// real syncs would take most of their running time.
 fn scratch() -> TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
 }
@@ -50,7 +50,7 @@ fn records(engine: &DiskEngine) -> Vec<(u64, Bytes)> {
     engine.read(0..u64::MAX, usize::MAX).unwrap()
 }
 
-/// Copies the directory as `kill -9` would leave it now.
+/// Copies the directory in its current state, which is what a `kill -9` would leave behind.
 fn crashed(directory: &Path) -> TempDir {
     fn copy(from: &Path, to: &Path) {
         fs::create_dir_all(to).unwrap();
@@ -158,7 +158,8 @@ impl Model {
     }
 }
 
-/// Waits until sled's threads have let go of the database, so that a copy is consistent.
+/// Drops the engine and waits until sled's threads have released the database, so that a copy of
+/// the directory is consistent.
 fn close(directory: &Path, engine: DiskEngine) {
     drop(engine);
     fs::File::open(directory.join("log/db")).unwrap().lock().unwrap();
@@ -222,7 +223,7 @@ fn a_database_that_lost_its_end_or_was_rolled_back_is_refused() {
     let bytes = fs::read(directory.path().join("log/db")).unwrap();
     let last = bytes.windows(100).position(|found| found == record(3, 100)).unwrap();
 
-    // Cut the file so that it keeps the batch's number but loses the batch's last record.
+    // Truncate the file so that the batch's number survives but the batch's last record is lost.
     let cut = crashed(directory.path());
     fs::write(cut.path().join("log/db"), &bytes[..last]).unwrap();
     assert_refused(cut.path(), "log/db", "its contents differ");
@@ -268,7 +269,8 @@ fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
             engine.verify().unwrap();
             change(&directory.path().join(name), &other.path().join(name));
             if name == "log/db" {
-                // Write again, so that an emptied file can't be recognized by its length.
+                // Write again, so that the emptied file grows and its length doesn't reveal the
+                // damage.
                 sync(&engine, &[append(2, 10)]);
             }
             assert_eq!(engine.verify().unwrap_err().file, directory.path().join(name));

@@ -1,7 +1,7 @@
-//! Checks that a log's files are all there, and stay there.
+//! Checks that all of a log's files exist, both at the start and while the engine runs.
 //!
-//! A first start creates the database, makes it durable, and then creates the sync marker. So the
-//! marker proves that the database existed, after any crash.
+//! On its first start, a member creates the database, makes it durable, and only then creates the
+//! sync marker. So even after a crash, a marker proves that the database once existed.
 
 use std::{
     fs,
@@ -29,7 +29,8 @@ fn is_gone(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
 }
 
-/// Requires a file of at least `bytes_min` bytes. `proof` says why it must exist.
+/// Checks that a file exists and has at least `bytes_min` bytes. `proof` goes into the error
+/// message, and says why the file should exist.
 fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
     let state = match length(&file)? {
         Some(bytes) if bytes >= bytes_min => return Ok(()),
@@ -40,11 +41,12 @@ fn expect(file: PathBuf, bytes_min: u64, proof: &str) -> io::Result<()> {
     Err(Flaw { file, what: format!("it {state}, although {proof}") }.into())
 }
 
-/// Checks that no file of this log is missing or emptied, without opening any. If the caller has
-/// other evidence that the log once existed, `proof` describes it for the error message.
+/// Checks that none of this log's files is missing or emptied, without opening the files. If the
+/// caller has other evidence that the log once existed, `proof` describes that evidence for the
+/// error message.
 ///
 /// # Errors
-/// A [`Flaw`] that names the file; otherwise the disk's I/O error.
+/// A [`Flaw`] that names the missing or emptied file, or an I/O error from the disk.
 pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     const OTHERS: &str = "other files of the log exist";
     let exists = |file: &Path| length(file).map(|length| length.is_some());
@@ -60,13 +62,13 @@ pub fn expect_complete(database: &Path, proof: Option<&str>) -> io::Result<()> {
     Ok(())
 }
 
-/// The identities (device and inode) of the files that a running engine has open. Without checking
-/// them, the engine would keep writing to deleted or replaced files, and acknowledge writes that no
-/// restart can find.
+/// The device and inode numbers of the files that a running engine has open. The engine uses them
+/// to detect that a file was deleted or replaced. Otherwise it would keep writing to that file, and
+/// acknowledge writes that are gone after a restart.
 pub struct OpenFiles(Vec<(PathBuf, (u64, u64))>);
 
 impl OpenFiles {
-    /// Remembers which files the log's names refer to now.
+    /// Records the device and inode that each of the log's paths currently refers to.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -76,11 +78,12 @@ impl OpenFiles {
         files.into_iter().map(identify).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Checks that the names still refer to the same files. A file that can't be examined, for
-    /// example after a change of permissions, counts as unchanged: its handle still works.
+    /// Checks that the paths still refer to the same files. If a path can't be examined, for
+    /// example after a change of permissions, its file counts as unchanged, because the open handle
+    /// still works.
     ///
     /// # Errors
-    /// The first file that was deleted, replaced or emptied.
+    /// A `Flaw` for the first file that was deleted, replaced or emptied.
     pub fn verify(&self) -> Result<(), Flaw> {
         for (file, opened) in &self.0 {
             let what = match fs::metadata(file) {

@@ -1,4 +1,5 @@
-//! A simulated disk: log, marks and files in memory, with a crash that loses what was not synced.
+//! A simulated disk that keeps the log, marks and files in memory. A simulated crash loses
+//! everything that wasn't synced.
 
 use std::{
     collections::BTreeMap,
@@ -14,10 +15,11 @@ use parking_lot::Mutex;
 use super::{LogEngine, Mark, Write};
 use crate::snapshots::files::{FileWriter, Files};
 
-/// A simulated disk, which outlives a node within the process. A clone is the same disk.
+/// A simulated disk. Its contents survive when a node stops and restarts within the same process.
+/// Clones refer to the same disk.
 ///
-/// After [`MemoryDisk::crash`], only synced data remains. If a node only exits, all written data
-/// remains, as a kernel would keep it.
+/// After [`MemoryDisk::crash`], only synced data remains. If a node exits without such a crash,
+/// unsynced data remains too, as it would in a kernel's page cache.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     inner: Arc<Mutex<Inner>>,
@@ -25,8 +27,8 @@ pub struct MemoryDisk {
     sync_blocker: Arc<SyncBlocker>,
 }
 
-/// Blocks the log's syncs on request, for tests of stalled disks. In a simulation nothing may
-/// block, so syncs take simulated time instead.
+/// Blocks the log's syncs on request, to test stalled disks. The simulation doesn't use this,
+/// because nothing may block there. Its syncs take simulated time instead.
 #[cfg(not(madsim))]
 #[derive(Debug, Default)]
 struct SyncBlocker {
@@ -90,8 +92,9 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Cuts the power: unsynced writes are lost, and open handles stop working. Call it before the
-    /// node is killed, because a killed node's destructors still run.
+    /// Simulates a power cut: unsynced writes are lost, and open handles stop working. Call this
+    /// method before killing the node, because a killed node's destructors still run and could
+    /// sync.
     pub fn crash(&self) {
         self.crash_keeping(0);
     }
@@ -120,7 +123,8 @@ impl MemoryDisk {
         self.inner.lock().files.clear();
     }
 
-    /// Returns a separate disk with the data that are durable now, like a snapshot of a volume.
+    /// Returns a separate disk that holds this disk's currently durable data, like a snapshot of a
+    /// volume.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::new();
@@ -149,14 +153,15 @@ impl MemoryDisk {
         self.inner.lock().fail_syncs = fail;
     }
 
-    /// Sets whether the log's syncs block their thread. Passing `false` releases the blocked ones.
+    /// Sets whether the log's syncs block their thread. Passing `false` releases the syncs that are
+    /// blocked.
     #[cfg(not(madsim))]
     pub fn hold_syncs(&self, hold: bool) {
         *self.sync_blocker.blocked.lock() = hold;
         self.sync_blocker.unblocked.notify_all();
     }
 
-    /// Flips one bit of the record at this index; false if there is none.
+    /// Flips one bit in the record at this index. Returns false if there is no such record.
     pub fn damage(&self, index: u64) -> bool {
         let mut inner = self.inner.lock();
         let Some(record) = inner.synced.records.get(&index) else { return false };
@@ -184,7 +189,8 @@ impl MemoryDisk {
         self.inner.lock().full = full;
     }
 
-    /// Sets the free bytes that the disk reports. Writes don't depend on them.
+    /// Sets the number of free bytes that the disk reports. This number doesn't affect whether
+    /// writes succeed.
     pub fn set_room(&self, bytes: u64) {
         self.inner.lock().room = Some(bytes);
     }
@@ -194,7 +200,8 @@ impl MemoryDisk {
         self.inner.lock().room.unwrap_or(u64::MAX)
     }
 
-    /// Flips one bit of a durable record that `number` selects. Returns its index, if there is one.
+    /// Flips one bit in a durable record, which is selected by `number`. Returns the record's
+    /// index, or `None` if there are no durable records.
     pub fn rot(&self, number: u64) -> Option<u64> {
         let index = {
             let inner = self.inner.lock();
@@ -204,8 +211,8 @@ impl MemoryDisk {
         self.damage(index).then_some(index)
     }
 
-    /// Flips one bit of the newest snapshot file. Returns its name, or `None` if there are no
-    /// files.
+    /// Flips one bit in the newest snapshot file. Returns the file's name, or `None` if there are
+    /// no files.
     pub fn rot_file(&self, number: u64) -> Option<String> {
         let mut inner = self.inner.lock();
         let (name, file) = inner.files.iter_mut().next_back()?;

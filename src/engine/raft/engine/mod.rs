@@ -1,8 +1,8 @@
-//! Stores the log's entries and its *marks*, which are single values such as the vote. There is one
-//! trait with two implementations, [`disk`] and [`memory`].
+//! Stores the log's entries and its *marks*, which are single values such as the vote. The
+//! `LogEngine` trait has two implementations, [`disk`] and [`memory`].
 //!
-//! An engine stores only bytes. The `log_store` encodes them and verifies their checksums, so it
-//! finds damage in the same way on both engines.
+//! An engine stores only bytes. The `log_store` module encodes entries and marks, and verifies
+//! their checksums, so damage is detected in the same way with both engines.
 
 use std::{
     io,
@@ -23,7 +23,8 @@ mod sled;
 mod sync_marker;
 mod tail;
 
-/// Damage to one file. It travels inside an [`io::Error`] of kind [`io::ErrorKind::InvalidData`].
+/// Damage to one file. A `Flaw` is returned wrapped in an [`io::Error`] of kind
+/// [`io::ErrorKind::InvalidData`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file}: {what}", file = .file.display())]
 pub struct Flaw {
@@ -39,14 +40,14 @@ impl Flaw {
         Self { file: file.to_owned(), what: what.to_owned() }
     }
 
-    /// Returns the damage that an error reports, or `None` if the system merely refused a call.
-    /// Errors that name no file are attributed to `file`.
+    /// Returns the damage that an error reports, or `None` if the error is an ordinary failure of a
+    /// system call. If the error names no file, the damage is attributed to `file`.
     pub fn of(error: &io::Error, file: &Path) -> Option<Self> {
         use io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
         if let Some(flaw) = error.get_ref().and_then(|inner| inner.downcast_ref::<Self>()) {
             return Some(flaw.clone());
         }
-        // sled reports a garbled `conf` as invalid input.
+        // `InvalidInput` counts as damage because sled returns it when its `conf` file is corrupt.
         let is_damage = matches!(error.kind(), InvalidData | UnexpectedEof | InvalidInput);
         (is_damage && error.raw_os_error().is_none()).then(|| Self::new(file, &error.to_string()))
     }
@@ -91,7 +92,8 @@ impl Mark {
 pub enum Write {
     /// Adds a record at the end of the log.
     Append {
-        /// The index after the last record's, or any index if there are no records.
+        /// The record's index. It must be the last record's index plus one, unless the log is
+        /// empty.
         index: u64,
         /// The record.
         record: Bytes,
@@ -103,23 +105,23 @@ pub enum Write {
         /// The mark's new value.
         value: Bytes,
     },
-    /// Removes records from the end of the log, the last one first.
+    /// Removes records from the end of the log, in descending index order.
     Truncate {
         /// The lowest index to remove.
         from: u64,
     },
-    /// Removes records from the start of the log, the first one first.
+    /// Removes records from the start of the log, in ascending index order.
     Remove {
-        /// The indexes to remove. There are no records before them.
+        /// The indexes to remove. The log must have no records before this range.
         indexes: Range<u64>,
     },
 }
 
-/// A store for the log. Its calls block. One thread writes; any may read. The engine can't be used
-/// after a write has failed, because it is then unknown which data are durable.
+/// A store for the log. Its methods block. Only one thread may write, but any thread may read. The
+/// engine can't be used after a write has failed, because it is then unknown which data is durable.
 pub trait LogEngine: Send + Sync + 'static {
-    /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. A crash
-    /// before that may keep a prefix of them.
+    /// Applies these changes in order. They are durable after the next [`LogEngine::sync`]. After a
+    /// crash before that sync, only a prefix of the changes may survive.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -131,24 +133,26 @@ pub trait LogEngine: Send + Sync + 'static {
     /// Any I/O error from the disk.
     fn sync(&self) -> io::Result<()>;
 
-    /// Removes a slice from the front of these purged records, small enough not to delay the next
-    /// write. Returns the lowest index that may still be stored. A crash may undo the removal.
+    /// Removes the first few of these purged records. Each call removes few enough records not to
+    /// delay the next write. Returns the lowest index that may still be stored. A crash may undo
+    /// the removal.
     ///
     /// # Errors
     /// Any I/O error from the disk.
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64>;
 
-    /// Checks that the next start would find what this engine has written. Only the writing thread
-    /// may call it.
+    /// Checks that a restart would find the data that this engine has written. Only the writing
+    /// thread may call this method.
     ///
     /// # Errors
-    /// The file that was deleted, replaced or overwritten. The engine can't be used afterwards.
+    /// A `Flaw` for the file that was deleted, replaced or overwritten. The engine can't be used
+    /// afterwards.
     fn verify(&self) -> Result<(), Flaw> {
         Ok(())
     }
 
-    /// Reads the records of these indexes in order, until their bytes reach the limit. Returns at
-    /// least one if there is one.
+    /// Reads the records at these indexes in order, until their total size reaches `bytes_max`.
+    /// Returns at least one record, unless the range has no records.
     ///
     /// # Errors
     /// If the disk can't be read, or a record is incomplete.

@@ -1,7 +1,8 @@
-//! Names the disk code's durability rules, so that the power-cut test can break a rule and show
-//! that it notices the loss.
+//! Gives a name to each durability rule that the disk code follows. The power-cut test breaks a
+//! rule by name, to prove that the test detects the resulting data loss.
 //!
-//! Only builds with the feature `broken-rules` can break a rule. No server is built with it.
+//! Only builds with the feature `broken-rules` can break a rule. No server is built with that
+//! feature.
 
 /// A rule that the disk code follows to survive power cuts. The numbers refer to the list in
 /// `sled.rs`.
@@ -17,7 +18,7 @@ pub enum Rule {
     Chunks,
     /// Rule 4: `fdatasync` after `flush`.
     RealSync,
-    /// Rule 5: the bytes between two syncs are limited.
+    /// Rule 5: the number of bytes written between two syncs is limited.
     Bounded,
     /// Rule 6: sled's flusher is off.
     NoFlusher,
@@ -25,7 +26,8 @@ pub enum Rule {
     DirectorySynced,
     /// A snapshot file is synced before it is renamed to its final name.
     SnapshotSynced,
-    /// A snapshot's rename is synced before the snapshot is relied on.
+    /// After a snapshot file is renamed, its directory is synced before anything relies on the
+    /// snapshot.
     SnapshotNameSynced,
 }
 
@@ -79,13 +81,13 @@ mod broken {
     /// One bit for each broken rule.
     static BROKEN: AtomicU32 = AtomicU32::new(0);
 
-    /// Breaks these rules and restores all others, in the whole process.
+    /// Breaks these rules and re-enables all other rules. This affects the whole process.
     pub fn break_only(rules: &[Rule]) {
         let bits = rules.iter().fold(0, |bits, rule| bits | 1 << *rule as u32);
         BROKEN.store(bits, Ordering::Release);
     }
 
-    /// Whether the code must follow this rule, because no test has broken it.
+    /// Whether the code must follow this rule. True unless a test has broken the rule.
     pub fn kept(rule: Rule) -> bool {
         BROKEN.load(Ordering::Acquire) & 1 << rule as u32 == 0
     }

@@ -1,27 +1,32 @@
-//! The log's database, on sled 0.34.7. No other file names sled.
+//! The log's database, built on sled 0.34.7. No other file uses the sled crate.
 //!
-//! sled alone isn't durable: its `flush` ends in `sync_file_range`, which is no sync. These six
-//! rules make it survive power cuts. `tests/power` checks that, and breaks them by name (see
-//! [`super::rules`]) to show that it would notice.
+//! sled alone isn't durable: its `flush` calls `sync_file_range`, which doesn't guarantee
+//! durability. The following six rules make the database survive power cuts. `tests/power` verifies
+//! that. It also breaks rules on purpose (see [`super::rules`]), to prove that it detects the data
+//! loss.
 //!
-//! 1. *Create the database under another name*, flush its trees, sync its files and directories,
-//!    rename it, and sync the parent. sled never syncs `conf`, so a power cut during its creation
-//!    would leave a database that can't be opened.
-//! 2. *Delete `snap.*.generating` before each open*, because a half-written one makes sled
-//!    unopenable for good. Repeat rule 1's syncs after each open, for what the recovery wrote.
-//! 3. *Cut values into chunks of 4 KiB*, so that a leaf's 17 chunks stay well under a quarter of a
-//!    segment. sled puts larger leaves into blob files, which it never syncs.
-//! 4. *Call `flush`, then `fdatasync` on our own handle of `db`*, and only then acknowledge.
-//! 5. *Write to at most two segments between two such syncs*, because a third one's header would
-//!    vouch for data that aren't durable yet. When the [budget](super::budget) is spent, do rule 4,
-//!    also in the middle of a batch, a truncation or a purge.
-//! 6. *Turn sled's own flusher off*, so that it writes only when we expect it.
+//! 1. *Create the database under a temporary name.* Then flush its trees, sync its files and
+//!    directories, rename it, and sync the parent directory. sled never syncs its `conf` file, so a
+//!    power cut during creation could otherwise leave a database that can't be opened.
+//! 2. *Delete `snap.*.generating` before each open*, because sled can't open a database that
+//!    contains such a half-written file. After each open, repeat the syncs from rule 1, because
+//!    sled writes during recovery.
+//! 3. *Split values into chunks of 4 KiB*, so that a full leaf of 17 chunks stays well under a
+//!    quarter of a segment. sled puts larger leaves into blob files, which it never syncs.
+//! 4. *Call `flush`, then call `fdatasync` on our own handle to the file `db`.* Acknowledge a write
+//!    only after both calls.
+//! 5. *Write to at most two segments between two such syncs.* A third segment's header would
+//!    declare earlier data durable before that data was synced. When the [budget](super::budget) is
+//!    used up, sync as in rule 4, even in the middle of a batch, a truncation or a purge.
+//! 6. *Turn off sled's background flusher*, so that sled writes only when we expect it to.
 //!
-//! A *batch* is everything between two acknowledgements. After a crash sled keeps a prefix of the
-//! changes, and a batch's first change is its number. So a database whose number is that of an
-//! acknowledged batch holds no part of a later one, and must have the digest that it had then.
+//! A *batch* consists of all changes between two acknowledgements. The first change in a batch
+//! stores the batch's number. After a crash, sled keeps a prefix of the changes. So if the stored
+//! number belongs to an acknowledged batch, no part of a later batch has survived, and the database
+//! must have the same digest as when that batch was acknowledged.
 //!
-//! Released versions open this database too: keep its trees, keys and values as they are.
+//! Older releases must be able to open this database too, so don't change the format of its trees,
+//! keys or values.
 
 use std::{
     fs::{self, File},
@@ -43,23 +48,25 @@ use super::{
 };
 use crate::{failure::is_full, snapshots::files::sync_parent};
 
-/// The segment size of a new database. Larger segments allow larger batches with one sync (rule 5),
-/// but sled keeps up to two in memory. A database keeps its size: former versions chose 512 KiB.
+/// The segment size of a new database. Larger segments let one sync cover a larger batch (rule 5),
+/// but sled keeps up to two segments in memory. An existing database keeps the segment size that it
+/// was created with, which was 512 KiB in older releases.
 const SEGMENT_BYTES: usize = 2 << 20;
 /// The maximum size of a value in sled. Larger records are cut into chunks (rule 3).
 const CHUNK_BYTES: usize = 4 << 10;
-/// The minimum number of chunks that one step of a purge removes. A purge proceeds in such slices,
-/// so that the next batch waits for one slice at most.
+/// The minimum number of chunks that one step of a purge removes. A purge proceeds in small steps,
+/// called slices, so that the next batch has to wait for at most one slice.
 const SLICE_CHUNKS_MIN: usize = 16;
-/// The size of sled's cache. It can be small, because the log store caches the newest entries.
+/// The size of sled's cache. This cache can be small, because the log store has its own cache of
+/// the newest entries.
 const CACHE_BYTES: u64 = 4 << 20;
-/// How long an open waits for the database's lock. After a close in this process, sled's threads
-/// hold it a little longer.
+/// How long opening a database waits for its lock. If this process has just closed the database,
+/// sled's threads hold the lock a little longer.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The key, in the tree of marks, that holds the number of the last batch begun.
+/// The key in the marks tree that stores the number of the most recently begun batch.
 const NUMBER: &[u8] = b"syncs";
-/// The key, in the tree of marks, that holds the log's random id.
+/// The key in the marks tree that stores the log's random id.
 const ID: &[u8] = b"id";
 
 #[derive(Clone, Copy)]
@@ -78,9 +85,10 @@ pub struct Database {
     budget: Budget,
     id: Option<u64>,
     number: u64,
-    /// A batch was begun, and isn't durable yet.
+    /// Whether a batch has begun and isn't durable yet.
     in_batch: bool,
-    /// The sum of the checksums of all keys and values, except the batch's number.
+    /// The sum of the checksums of all keys and values. The key that stores the batch number is
+    /// left out.
     digest: u64,
     /// The number of chunks that the last call of [`Database::write`] appended.
     appended: usize,
@@ -91,8 +99,8 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens the database in this directory, or creates it, and reads all of it. The parent must
-    /// exist. Call [`Database::prepare`] before the first write.
+    /// Opens or creates the database in this directory, and reads all its contents. The parent
+    /// directory must exist. Call [`Database::prepare`] before the first write.
     ///
     /// # Errors
     /// If the directory can't be used, or sled finds damage.
@@ -133,8 +141,9 @@ impl Database {
             database.digest = database.digest.wrapping_add(checksum(&key, Some(&value)));
         }
         database.db.flush()?;
-        // Don't park sled's threads in tests or in simulation. Those builds open many databases in
-        // one process, break rule 5, or control all threads themselves.
+        // Don't park sled's threads in tests or in simulation. Unit tests open many databases in
+        // one process, the power-cut tests break rule 5, and the simulation controls all threads
+        // itself.
         if !cfg!(any(test, feature = "broken-rules", madsim)) {
             io_threads::park_spare(|| database.db.flush_async());
         }
@@ -145,12 +154,13 @@ impl Database {
         Ok(database)
     }
 
-    /// Replays the batches from an older version's `log.tail`; `last` is the number of the final
-    /// batch. The database may already hold some of them. Its batch number changes only at the end,
-    /// so after an interruption the next start replays them all again.
+    /// Replays the batches from an older release's `log.tail`. `last` is the number of the final
+    /// batch. The database may already hold some of the batches. The database's batch number is
+    /// updated only at the end, so if the replay is interrupted, the next start replays all batches
+    /// again.
     ///
     /// # Errors
-    /// Any error of `batches`, or of the disk.
+    /// Any error that `batches` yields, or an I/O error from the disk.
     pub fn replay(&mut self, mut batches: impl Iterator<Item = io::Result<Vec<Write>>>, last: u64) -> io::Result<()> {
         self.in_batch = true;
         batches.try_for_each(|writes| self.write(&writes?))?;
@@ -158,8 +168,9 @@ impl Database {
         self.checking_space(Self::begin_batch)
     }
 
-    /// Drops a last record that a crash left incomplete, which was never acknowledged, and
-    /// generates a random id if the log has none. Durable when this returns.
+    /// Drops the last record if a crash left it incomplete. Such a record was never acknowledged.
+    /// Also generates a random id if the log has no id. Both changes are durable when this method
+    /// returns.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -179,7 +190,7 @@ impl Database {
         self.end_batch()
     }
 
-    /// The log's id. `None` if the database is new, or comes from a version that stored no id.
+    /// The log's id. `None` if the database is new, or was created by a release that stored no id.
     pub fn id(&self) -> Option<u64> {
         self.id
     }
@@ -194,7 +205,7 @@ impl Database {
         self.digest
     }
 
-    /// Adds writes to the batch. They can be read at once.
+    /// Adds writes to the current batch. Reads see the writes immediately.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -210,8 +221,8 @@ impl Database {
         })
     }
 
-    /// See [`LogEngine::remove_some`](super::LogEngine::remove_some). A slice is larger than the
-    /// last batch, so that purges keep up with any load.
+    /// See [`LogEngine::remove_some`](super::LogEngine::remove_some). Each call may remove more
+    /// chunks than the last batch appended, so that purges keep up with any write load.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -220,10 +231,10 @@ impl Database {
         self.checking_space(|database| database.remove(indexes, chunks_max))
     }
 
-    /// Makes the batch durable, if one was begun.
+    /// Makes the current batch durable, if a batch has begun.
     ///
     /// # Errors
-    /// Any I/O error from the disk. It is unknown then what is durable.
+    /// Any I/O error from the disk. After an error, it is unknown which data is durable.
     pub fn end_batch(&mut self) -> io::Result<()> {
         if self.in_batch {
             self.checking_space(Self::sync)?;
@@ -275,9 +286,9 @@ impl Database {
         Ok(self.marks.get(mark.name())?.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    /// Whether another program has emptied the file. The length doesn't show that, because sled's
-    /// next write extends the file again. A vanished segment header does, because sled itself
-    /// erases headers only while it opens.
+    /// Whether another program has emptied the file. The file's length doesn't reveal that, because
+    /// sled's next write extends the file again. So this method checks whether the first segment's
+    /// header has disappeared. sled itself erases headers only while it opens the database.
     pub fn was_emptied(&mut self) -> bool {
         let has_header = self.has_header();
         std::mem::replace(&mut self.had_header, has_header) && !has_header
@@ -305,13 +316,14 @@ impl Database {
         Ok(())
     }
 
-    /// Removes the last chunk first, so that a crash leaves no gap.
+    /// Removes the records at index `from` and above. Works backwards from the last chunk, so that
+    /// a crash leaves no gap.
     fn truncate(&mut self, from: u64) -> io::Result<()> {
         let keys: Vec<_> = self.chunks(from..u64::MAX).keys().collect::<Result<_, _>>()?;
         keys.iter().rev().try_for_each(|key| self.change(Tree::Log, key, None))
     }
 
-    /// Removes up to `chunks_max` chunks, and returns the first index that may be left.
+    /// Removes up to `chunks_max` chunks, and returns the lowest index that may still be stored.
     fn remove(&mut self, indexes: Range<u64>, chunks_max: usize) -> io::Result<u64> {
         for (removed, key) in self.chunks(indexes.clone()).keys().enumerate() {
             let key = key?;
@@ -351,8 +363,9 @@ impl Database {
     fn sync(&mut self) -> io::Result<()> {
         self.db.flush()?;
         if kept(Rule::RealSync) {
-            // Don't report a failed sync as a full disk, from which a member may resume: the kernel
-            // may have dropped the unwritten pages.
+            // Never report a failed sync as a full disk. A member may resume after a full disk, but
+            // must not resume after a failed sync, because the kernel may have dropped the
+            // unwritten pages.
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
         let written = self.position() - self.synced_to;
@@ -367,19 +380,21 @@ impl Database {
     }
 
     fn sync_file(&self) -> io::Result<()> {
-        // The kernel reports a failed sync once to each file handle. sled would see the error when
-        // it closes, and panic, so keep the database open.
+        // The kernel reports a failed sync once to each file handle, including sled's handle. sled
+        // would see that error when closing the database, and would panic. So after a failure,
+        // never close the database.
         self.file.sync_data().inspect_err(|_| self.leave_open())
     }
 
-    /// Leaks the database, so that sled never closes it. Closing would sync, and sled panics if
-    /// that fails.
+    /// Leaks the database, so that sled never closes it. sled syncs when it closes a database, and
+    /// panics if that sync fails.
     fn leave_open(&self) {
         std::mem::forget(self.db.clone());
     }
 
-    /// Runs `work`, and reports a full disk as such only if the earlier writes can still be synced.
-    /// Otherwise it is unknown what the disk holds, and the member must not resume.
+    /// Runs `work`. If the disk is full, returns the "disk full" error only if the earlier writes
+    /// can still be synced. If they can't, returns a different error, because it is then unknown
+    /// what the disk holds and the member must not resume.
     fn checking_space<T>(&mut self, work: impl FnOnce(&mut Self) -> io::Result<T>) -> io::Result<T> {
         match work(self) {
             Err(error) if is_full(&error) => match self.sync_file() {
@@ -392,8 +407,9 @@ impl Database {
 }
 
 impl Drop for Database {
-    /// Syncs before sled does, because sled panics if its own sync fails. During a panic the
-    /// database stays open, because a second panic would abort the process.
+    /// Syncs the file before sled does, because sled panics if its own sync fails. If the thread is
+    /// already panicking, leaks the database instead, because a second panic would abort the
+    /// process.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.leave_open();
@@ -412,8 +428,8 @@ fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
     hasher.finalize().into()
 }
 
-/// Reads the segment size that a database was created with. sled itself would accept any size if
-/// `conf` were empty.
+/// Reads the segment size that a database was created with from its `conf` file. If that file were
+/// empty, sled itself wouldn't notice, and would accept any segment size.
 fn segment_bytes(path: &Path) -> io::Result<usize> {
     if !path.join("db").exists() {
         return Ok(SEGMENT_BYTES);
@@ -435,7 +451,8 @@ fn config(path: &Path, segment_bytes: usize) -> sled::Config {
         .flush_every_ms(if kept(Rule::NoFlusher) { None } else { Some(1) })
 }
 
-/// Creates an empty database by rule 1. Tests call it for the segment sizes of former versions.
+/// Creates an empty database, following rule 1. Tests call this function to create databases with
+/// the segment sizes of older releases.
 ///
 /// # Errors
 /// Any I/O error from the disk.

@@ -41,7 +41,8 @@ fn records_of_every_size_are_read_back() {
     assert_eq!(database.mark(Mark::Purged).unwrap(), None);
 }
 
-/// sled syncs when it closes the database, and would panic if that sync failed too.
+/// sled syncs when it closes the database. After one failed sync, that sync would fail too, and
+/// sled would panic.
 #[test]
 fn after_a_failed_sync_the_database_is_never_closed() {
     for fails in [false, true] {
@@ -54,7 +55,8 @@ fn after_a_failed_sync_the_database_is_never_closed() {
         }
         assert_eq!(database.end_batch().is_err(), fails);
         drop(database);
-        // An open database holds its lock, and sled's threads release it a little after a close.
+        // Reopening fails exactly if the database was left open and still holds its lock. Retry,
+        // because sled's threads release the lock only a little after a close.
         assert_eq!(open_with_retries(&directory.path().join("log")).is_err(), fails);
     }
 }

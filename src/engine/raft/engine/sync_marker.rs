@@ -1,12 +1,13 @@
-//! `log.synced`, a small file beside the database that distinguishes a torn last write from damage.
+//! The sync marker, `log.synced`. This small file beside the database distinguishes a torn last
+//! write from damage.
 //!
-//! sled treats a broken record as the end of its data, or skips the rest of its segment. That is
-//! right after a power cut. But durable data that are corrupted later look the same, and would
-//! vanish unnoticed. So the marker says which batch was durable last, and what the database held
-//! then.
+//! When sled finds a broken record, it treats that record as the end of the data, or skips the rest
+//! of the segment. That is correct for a write that a power cut interrupted. But durable data that
+//! is corrupted later looks the same to sled, and would vanish unnoticed. So the marker records the
+//! number of the last durable batch, and the database's digest after that batch.
 //!
-//! The marker holds no data of the log. It is written after the database's sync, and isn't synced
-//! itself. So after a power cut it may be older than the database, but never newer.
+//! The marker holds no log data. It is written after each sync of the database, and isn't synced
+//! itself. So after a power cut, the marker may be older than the database, but never newer.
 
 use std::{
     fs::{self, File},
@@ -18,12 +19,12 @@ use std::{
 use super::beside;
 use crate::snapshots::files::sync_parent;
 
-/// The marker's name is the database's with this suffix.
+/// The marker's file name is the database's name plus this suffix.
 pub const SUFFIX: &str = ".synced";
 /// The size of a stamp, which is a number followed by its checksum.
 pub const STAMP_BYTES: usize = 12;
 
-/// The contents of a marker: three stamps.
+/// The contents of a marker. On disk, each of the three fields is stored with its own checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marked {
     /// The number of the last batch that is known to be durable.
@@ -31,9 +32,9 @@ pub struct Marked {
     /// The log's random id. Members have similar batch numbers, so only the id reveals a marker
     /// that was copied from another member.
     pub id: Option<u64>,
-    /// The database's digest after that batch. Its checksum is salted with the batch number, and
-    /// versions with a [tail](super::tail) overwrite only that number. So `None` means that such a
-    /// version wrote the marker last.
+    /// The database's digest after that batch. `None` if the marker was last written by a release
+    /// that used a [tail](super::tail). Such a release updates only `number`, which invalidates the
+    /// digest's checksum because that checksum is salted with `number`.
     pub digest: Option<u64>,
 }
 
@@ -67,7 +68,8 @@ pub struct SyncMarker {
 }
 
 impl SyncMarker {
-    /// Opens or creates the marker beside this database. `marked` is its current contents.
+    /// Opens or creates the marker beside this database. `marked` must be the marker's current
+    /// contents.
     ///
     /// # Errors
     /// If the file can't be opened.
@@ -82,7 +84,8 @@ impl SyncMarker {
         self.marked
     }
 
-    /// Replaces the contents. They lie in one sector, so a power cut can't tear them.
+    /// Replaces the marker's contents. They fit in one disk sector, so a power cut can't leave them
+    /// half written.
     ///
     /// # Errors
     /// If the file can't be written.
@@ -94,7 +97,7 @@ impl SyncMarker {
         Ok(())
     }
 
-    /// Makes the file and its name durable.
+    /// Makes the file and its directory entry durable.
     ///
     /// # Errors
     /// Any I/O error from the disk.
@@ -104,8 +107,8 @@ impl SyncMarker {
     }
 }
 
-/// Encodes a number with a salted checksum. The salt makes stale bytes at the same offset fail the
-/// check.
+/// Encodes a number with a salted checksum. The salt ensures that stale bytes, left at the same
+/// offset by an earlier write, fail the checksum test.
 fn stamp(number: u64, salt: &[u8]) -> [u8; STAMP_BYTES] {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(salt);
@@ -116,7 +119,7 @@ fn stamp(number: u64, salt: &[u8]) -> [u8; STAMP_BYTES] {
     bytes
 }
 
-/// Decodes a stamp; `None` if the bytes aren't one with this salt.
+/// Decodes a stamp. Returns `None` if its checksum doesn't match with this salt.
 pub fn read_stamp(bytes: &[u8; STAMP_BYTES], salt: &[u8]) -> Option<u64> {
     let number = u64::from_be_bytes(*bytes.first_chunk()?);
     (stamp(number, salt) == *bytes).then_some(number)

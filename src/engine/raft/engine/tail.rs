@@ -1,9 +1,10 @@
-//! Reads `log.tail`, in which versions up to 0.2 kept the newest batches, so that they can move
-//! into the database.
+//! Reads `log.tail`, the file in which releases up to 0.2 kept the newest batches. The engine reads
+//! this file only to move those batches into the database.
 //!
-//! The file consists of segments of 4 MiB, in any order. A segment holds *frames*, one for each
-//! batch, and each begins on a page. They have consecutive numbers and the same random salt. Any
-//! other bytes in the segment are left from its earlier use.
+//! The file consists of segments of 4 MiB, in any order. A segment holds one *frame* per batch, and
+//! each frame begins at a page boundary. The frames in a segment have consecutive batch numbers and
+//! the same random salt. Any other bytes in a segment are left over from an earlier use of that
+//! segment.
 
 use std::{
     collections::BTreeSet,
@@ -20,9 +21,10 @@ use super::{
     sync_marker::{STAMP_BYTES, read_stamp},
 };
 
-/// The tail's name is the database's with this suffix.
+/// The tail's file name is the database's name plus this suffix.
 pub const SUFFIX: &str = ".tail";
-/// The size of a segment. Older versions used a tail only once it held a whole segment.
+/// The size of a segment. Older releases began to use a tail file only once the file was at least
+/// one segment long.
 pub const SEGMENT_BYTES: usize = 4 << 20;
 const PAGE_BYTES: usize = 4096;
 /// The size of a frame's header: format and version (4 bytes), length of the writes (4), batch
@@ -36,11 +38,11 @@ pub struct Tail {
     pub path: PathBuf,
     /// The number of the database's last batch.
     after: u64,
-    /// The segments that hold newer batches, ordered by batch number.
+    /// The segments that hold batches newer than `after`, ordered by batch number.
     segments: Vec<u64>,
     /// The number of the log's last batch, in the tail or in the database.
     pub last: u64,
-    /// The ids of the logs that the tail's frames say they belong to.
+    /// The log ids that are stored in the tail's frames.
     pub ids: BTreeSet<u64>,
 }
 
@@ -48,15 +50,16 @@ struct Frame {
     number: u64,
     salt: u64,
     body: Bytes,
-    /// The log's id, if the frame's last page ends with one.
+    /// The log's id, if it is stored at the end of the frame's last page.
     id: Option<u64>,
 }
 
 impl Tail {
-    /// Opens the tail beside a database whose last batch is `after`; `None` if there is none.
+    /// Opens the tail beside a database whose last batch has the number `after`. Returns `None` if
+    /// there is no tail.
     ///
     /// # Errors
-    /// A [`Flaw`] if batches are missing between the others; otherwise the disk's I/O error.
+    /// A [`Flaw`] if the batch numbers have a gap, or an I/O error from the disk.
     pub fn open(database: &Path, after: u64) -> io::Result<Option<Self>> {
         let path = beside(database, SUFFIX);
         let file = match File::open(&path) {
@@ -64,9 +67,9 @@ impl Tail {
             opened => opened?,
         };
         let count = file.metadata()?.len() / SEGMENT_BYTES as u64;
-        // Sync the tail first. A killed server may have left its last frame unsynced, and if a
-        // power cut interrupts the move into the database, the next start must find the same
-        // frames.
+        // Sync the tail first, because a killed server may have left the last frame unsynced. If a
+        // power cut interrupts the move into the database, the next start must find the same frames
+        // again.
         file.sync_all()?;
         let mut tail = Self { file, path, after, segments: Vec::new(), last: after, ids: BTreeSet::new() };
         let mut runs = Vec::new();
@@ -102,7 +105,7 @@ impl Tail {
         })
     }
 
-    /// Reads the frames of a segment, up to the first one that doesn't continue the sequence.
+    /// Reads a segment's frames, and stops at the first frame that doesn't continue the sequence.
     fn frames(&self, segment: u64) -> io::Result<Vec<Frame>> {
         let mut bytes = vec![0; SEGMENT_BYTES];
         self.file.read_exact_at(&mut bytes, segment * SEGMENT_BYTES as u64)?;
@@ -116,7 +119,8 @@ impl Tail {
     }
 }
 
-/// Takes a frame's pages from the front of `rest`; `None` if no intact frame begins there.
+/// Parses the frame at the front of `rest`, and advances `rest` past the frame's pages. Returns
+/// `None` if no intact frame begins there.
 fn take_frame(rest: &mut Bytes) -> Option<Frame> {
     let mut header = rest.strip_prefix(b"RFT\x02").or_else(|| rest.strip_prefix(b"RFT\x01"))?;
     // `rest` consists of whole pages, so the header is complete.

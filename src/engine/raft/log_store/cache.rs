@@ -1,4 +1,5 @@
-//! Caches the newest entries of the log, which serve nearly all reads for replication and applying.
+//! Caches the newest log entries. The cache serves nearly all the reads that replicate or apply
+//! entries.
 
 use std::{collections::VecDeque, ops::Range, time::Duration};
 
@@ -6,25 +7,26 @@ use tokio::time::Instant;
 
 use crate::types::{LogEntry, Payload};
 
-/// The maximum size of the durable entries in the cache. A follower that lags by more is served
-/// from the disk.
+/// The maximum total size of the durable entries in the cache. If a follower lags further behind,
+/// its entries are read from the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Durable entries are also evicted after one to two times this age. With few writes the cache
-/// would otherwise keep minutes of entries that are never read again.
+/// Durable entries are also evicted by age, when they are between `AGE` and twice `AGE` old.
+/// Otherwise, when writes are rare, the cache would keep minutes' worth of entries that are never
+/// read again.
 const AGE: Duration = Duration::from_millis(500);
 
-/// A cache of consecutive entries that ends with the log's last entry.
+/// A cache of consecutive log entries. The newest cached entry is always the log's last entry.
 #[derive(Default)]
 pub struct Cache {
     entries: VecDeque<LogEntry>,
     bytes: usize,
     /// Entries below this index are on the disk.
     durable: u64,
-    /// The latest sample of the log's end, as a time and an index. A new sample is taken once this
-    /// one is `AGE` old.
+    /// A recent sample of the log's growth: a time, and the index that was appended at that time. A
+    /// new sample is taken when this sample is `AGE` old.
     noted: Option<(Instant, u64)>,
-    /// The index from the previous sample. Entries below it are old enough to evict.
+    /// The index in the sample before `noted`. Entries below this index are old enough to evict.
     old: u64,
 }
 
@@ -44,7 +46,7 @@ impl Cache {
         self.entries.push_back(entry);
     }
 
-    /// Records that entries up to this index are durable, and evicts old ones.
+    /// Notes that the entries up to this index are durable, and evicts old entries.
     pub fn durable(&mut self, index: u64) {
         self.durable = self.durable.max(index.saturating_add(1));
         while let Some(first) = self.first()
@@ -102,7 +104,7 @@ pub fn size(entry: &LogEntry) -> usize {
 }
 
 /// Estimates an entry's size in memory, in bytes. An entry is kept both encoded and decoded, but
-/// the decoded requests only point into the encoded bytes.
+/// its data counts only once, because the decoded requests point into the encoded bytes.
 fn weight(entry: &LogEntry) -> usize {
     const ENTRY: usize = 384;
     const REQUEST: usize = 512;

@@ -1,9 +1,10 @@
-//! openraft's log storage, on any [`LogEngine`].
+//! Implements openraft's log storage on top of any [`LogEngine`].
 //!
-//! [`RaftLogStorage::append`] puts an entry into the cache, where it can be read at once, and
-//! queues it for the [`worker`], which calls back once it is durable. Reads come from the cache, or
-//! from the disk if a follower lags far behind. The marks (vote, committed, purged) are kept in
-//! memory too, and are read from the disk only at the start.
+//! [`RaftLogStorage::append`] puts an entry into the cache, from which the entry can be read
+//! immediately. It also queues the entry for the [`worker`], which notifies openraft once the entry
+//! is durable. Reads come from the cache, or from the disk if a follower lags far behind. The marks
+//! (the vote, the commit index and the last purged id) are kept in memory too, and are read from
+//! the disk only at startup.
 
 use std::{
     fmt::Debug,
@@ -45,15 +46,16 @@ use super::{
     types::{Flushed, LogEntry, LogId, TypeConfig, Vote},
 };
 
-/// The size at which a replication request takes no further entries. It is well under the message
-/// limit, because the last entry may exceed it and may be of the largest size.
+/// Entries are added to a replication request until it reaches this size. The size is well under
+/// the message limit, because the last entry added may overshoot by up to the maximum size of an
+/// entry.
 pub const REPLICATE_BYTES_MAX: usize = 4 << 20;
-/// The bytes of entries that are read at a time in order to apply them.
+/// The maximum bytes of entries that are read at a time in order to be applied.
 const APPLY_BYTES_MAX: usize = 1 << 20;
 
 tokio::task_local! {
-    /// Set for a replication stream while it is polled. The flag turns true if the next entry that
-    /// the stream needs is purged, so that it can't continue.
+    /// A flag that is in scope while a replication stream is being polled. The flag becomes true if
+    /// the stream can't continue, because the next entry that it needs has been purged.
     pub static NEXT_ENTRY_PURGED: Arc<AtomicBool>;
 }
 
@@ -67,8 +69,9 @@ struct Shared {
     engine: Arc<dyn LogEngine>,
     storage: Storage,
     index: Arc<Mutex<Index>>,
-    /// Entries above this index are never purged. The second-newest snapshot ends here, and needs
-    /// those entries in case the newest one is damaged.
+    /// Entries above this index are never purged. This is the last index of the second-newest
+    /// snapshot. If the newest snapshot is damaged, the state is rebuilt from the second-newest
+    /// snapshot and those entries.
     floor: AtomicU64,
     growth: Arc<Growth>,
     free_space: FreeSpace,
@@ -81,18 +84,19 @@ struct Index {
     purged: Option<LogId>,
     /// The index of the first entry. If the log is empty, the index that the next entry gets.
     first: u64,
-    /// The id of the last entry, if there are any after the purged ones.
+    /// The id of the last entry; `None` if the log has no unpurged entries.
     last: Option<LogId>,
     vote: Option<Vote>,
     committed: Option<LogId>,
-    /// The commit index has changed since it was last written to disk.
+    /// Whether the commit index has changed since it was last written to disk.
     committed_is_new: bool,
     cache: Cache,
     sizes: Sizes,
 }
 
 impl Index {
-    /// Returns the encoded commit index if it still has to be written, and clears that flag.
+    /// Returns the encoded commit index if it still has to be written, and clears
+    /// `committed_is_new`.
     fn take_committed(&mut self) -> Option<Bytes> {
         let committed = self.committed.filter(|_| std::mem::take(&mut self.committed_is_new))?;
         Some(record::seal_mark(Mark::Committed, &codec::log_id_to(&committed).encode_to_vec()))
@@ -108,7 +112,7 @@ impl Progress for Mutex<Index> {
     fn take_committed(&self) -> Option<Bytes> {
         let mut index = self.lock();
         // While a snapshot is being installed, the commit index may be ahead of everything on the
-        // disk. Don't write it until the log has caught up.
+        // disk. Don't write the commit index until the log has caught up.
         let (committed, end) = index.committed.zip(index.last.or(index.purged))?;
         (committed <= end && committed.index <= end.index).then(|| index.take_committed()).flatten()
     }
@@ -142,13 +146,13 @@ impl LogStore {
         self.shared.index.lock().purged.map(|id| id.index)
     }
 
-    /// Whether no entry was ever appended, and no snapshot installed.
+    /// Whether the log has never had an entry appended or a snapshot installed.
     pub fn is_empty(&self) -> bool {
         let index = self.shared.index.lock();
         index.purged.is_none() && index.last.is_none()
     }
 
-    /// Ignores the stored vote. The next vote replaces it on the disk.
+    /// Forgets the vote in memory. The vote on disk stays until the next vote overwrites it.
     pub fn forget_vote(&self) {
         self.shared.index.lock().vote = None;
     }
@@ -162,8 +166,8 @@ impl LogStore {
         self.submit(|done| Job::Mark { mark: Mark::Identity, value, done }).await
     }
 
-    /// Returns an index, if any, such that the entries after it up to `last` take about `bytes`
-    /// bytes.
+    /// Returns the index after which the entries up to `last` take about `bytes` bytes. Returns
+    /// `None` if all entries together take less.
     pub fn before(&self, last: u64, bytes: u64) -> Option<u64> {
         self.shared.index.lock().sizes.before(last, bytes)
     }
@@ -207,8 +211,9 @@ impl LogStore {
         result.await.map_err(|_| io::Error::other("the log is closed"))?
     }
 
-    /// Reads the existing entries of this range in order, until their size passes `bytes_max`. The
-    /// result starts after `start` if the first ones are purged.
+    /// Reads the existing entries in this range, in order, until their total size exceeds
+    /// `bytes_max`. If the first entries in the range are purged, the result begins at a later
+    /// index than `start`.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         loop {
             let from_disk = {
@@ -231,7 +236,8 @@ impl LogStore {
         }
     }
 
-    /// Reads uncached entries from disk, followed by the cached entries after them.
+    /// Reads the entries in `wanted` from the disk, and then adds the cached entries that follow
+    /// them.
     async fn read_disk(&self, wanted: Range<u64>, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         let (engine, indexes) = (self.shared.engine.clone(), wanted.clone());
         let records = blocking(move || engine.read(indexes, bytes_max)).await??;
@@ -281,19 +287,19 @@ impl RaftLogReader<TypeConfig> for LogStore {
                 return Ok(entries);
             }
             if !begins_at(&more, next) {
-                // The entries read so far were purged meanwhile. Drop them, so that the result has
-                // no gap.
+                // A purge happened between two reads, and removed the entries that were already
+                // read. Drop those entries, so that the result has no gap.
                 entries.clear();
             }
             entries.extend(more);
         }
     }
 
-    /// Returns no entries if the first one is purged; see [`NEXT_ENTRY_PURGED`].
+    /// Returns no entries if the entry at `start` is purged; see [`NEXT_ENTRY_PURGED`].
     ///
     /// A replication stream may ask for an entry that is already purged, because openraft resumes
-    /// an older replication command while a snapshot is in flight. Returning the later entries
-    /// instead would leave a gap in the follower's log.
+    /// an older replication command while a snapshot is being sent. Returning only the later
+    /// entries would leave a gap in the follower's log.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, io::Error> {
         let entries = self.read(start, end, REPLICATE_BYTES_MAX).await?;
         if begins_at(&entries, start) {
@@ -369,9 +375,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
-        // The stored commit index only says how far a restart may apply without asking another
-        // member, so don't wait for it to be durable. It is written with the next entries, or when
-        // the worker is idle.
+        // Don't wait for the commit index to be durable. The stored index only lets a restarted
+        // member apply entries before it has heard from a leader. The index is written with the
+        // next entries, or when the worker is idle.
         if let Some(committed) = committed {
             let mut index = self.shared.index.lock();
             index.committed = Some(committed);
@@ -382,9 +388,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
         let index = self.shared.index.lock();
-        // Never report a commit index beyond the log's end. The index is written with later
-        // batches, so a crash doesn't leave it ahead of the entries. It may lag behind the purged
-        // index after a snapshot was installed.
+        // Never report a commit index beyond the log's end. The commit index is written after the
+        // entries that it covers, so a crash doesn't leave it ahead of those entries. After a
+        // snapshot was installed, the commit index may be lower than the purged index.
         Ok(index.committed.min(index.last.or(index.purged)))
     }
 
@@ -454,8 +460,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 }
 
 impl LogStore {
-    /// Limits a purge to the floor, the index above which entries must be kept. A purge past the
-    /// log's end, which follows an installed snapshot, isn't limited.
+    /// Lowers a purge's last index to `floor`, because the entries above `floor` must be kept. A
+    /// purge beyond the log's end isn't lowered; such a purge happens after a snapshot is
+    /// installed.
     async fn lower_to_floor(&self, upto: LogId) -> io::Result<LogId> {
         let floor = self.shared.floor.load(Ordering::Acquire);
         let past_end = self.shared.index.lock().last.is_none_or(|last| last.index < upto.index);

@@ -1,4 +1,4 @@
-//! The format of records and marks on disk: a checksum, then protobuf.
+//! The format of records and marks on disk: a checksum, followed by a protobuf message.
 
 use std::io;
 
@@ -17,7 +17,7 @@ pub fn seal_entry(entry: &LogEntry) -> Bytes {
 /// Decodes an entry.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] naming the index, if it isn't what was written.
+/// [`io::ErrorKind::InvalidData`] if the record is damaged. The message names the index.
 pub fn open_entry(index: u64, record: &Bytes) -> io::Result<LogEntry> {
     let damaged = |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("tree log, index {index}: {what}"));
     let payload =
@@ -43,7 +43,7 @@ pub fn seal_mark(mark: Mark, value: &[u8]) -> Bytes {
 /// Decodes a mark's value.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] naming the mark, if it isn't what was written.
+/// [`io::ErrorKind::InvalidData`] if the value is damaged. The message names the mark.
 pub fn open_mark<M: prost::Message + Default>(mark: Mark, value: &[u8]) -> io::Result<M> {
     let damaged = |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("mark {}: {what}", mark.name()));
     let payload =

@@ -33,11 +33,11 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Reads the marks and all records, which must be consecutive and intact.
+    /// Reads the marks and all records. The records must be consecutive and intact.
     ///
     /// # Errors
-    /// [`io::ErrorKind::InvalidData`] with the location if the log is damaged; otherwise the disk's
-    /// I/O error.
+    /// [`io::ErrorKind::InvalidData`] with the location if the log is damaged, or an I/O error from
+    /// the disk.
     pub fn of(engine: &dyn LogEngine) -> io::Result<Self> {
         Self::visiting(engine, |_| {})
     }

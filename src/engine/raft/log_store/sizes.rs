@@ -1,12 +1,15 @@
-//! Tracks the log's cumulative size in coarse steps, to find the entries that fit a limit in bytes.
+//! Tracks the log's cumulative size, to find out how many of the newest entries fit in a given
+//! number of bytes. To save memory, consecutive entries are grouped into *steps*, and only one
+//! total is stored per step.
 
 use std::collections::VecDeque;
 
-/// The minimum size of a step, in bytes. A log of one gigabyte has about 16 000 steps.
+/// The minimum total size of the entries in one step, in bytes. A log of one gigabyte has about 16
+/// 000 steps.
 const STEP_BYTES: u64 = 64 << 10;
 
-/// Running totals of the entries' sizes. Only differences matter, because the totals may include
-/// entries that are purged by now.
+/// Running totals of the entries' sizes. Only the difference between two totals is meaningful,
+/// because the totals may include entries that have since been purged.
 #[derive(Debug, Default)]
 pub struct Sizes {
     /// For each step, the index of its last entry and the running total up to that entry.
@@ -24,7 +27,8 @@ impl Sizes {
         }
     }
 
-    /// Removes the entry at `from` and all later ones, along with the rest of their steps.
+    /// Stops counting the entry at `from` and all later entries. The earlier entries in the same
+    /// step as `from` are no longer counted either.
     pub fn truncate(&mut self, from: u64) {
         while self.steps.back().is_some_and(|(index, _)| *index >= from) {
             self.steps.pop_back();

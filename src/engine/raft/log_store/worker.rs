@@ -1,8 +1,8 @@
-//! The one thread that writes to the engine.
+//! The only thread that writes to the engine.
 //!
-//! It takes everything that is queued, writes it as one batch, syncs once and then notifies all
-//! waiters: group commit. While it syncs, the next batch gathers. In a simulation it is a task, and
-//! a sync takes simulated time.
+//! The thread uses group commit: it takes all queued jobs, writes them as one batch, syncs once,
+//! and then notifies all waiters. During the sync, new jobs queue up for the next batch. In a
+//! simulation the worker is a task instead of a thread, and a sync takes simulated time.
 
 use std::{io, ops::Range, sync::Arc};
 
@@ -22,8 +22,8 @@ pub type Done = tokio::sync::oneshot::Sender<io::Result<()>>;
 /// How often the worker checks that the log's files are still in place.
 #[cfg(not(madsim))]
 const VERIFY_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
-/// How long the worker waits for more entries before it writes the commit index in a batch of its
-/// own. That takes a sync, which a busy log must not wait for.
+/// How long the worker waits for more entries before it writes the commit index in a separate
+/// batch. A separate batch costs an extra sync, which would delay appends if the log were busy.
 #[cfg(not(madsim))]
 const IDLE_AFTER: std::time::Duration = std::time::Duration::from_millis(50);
 
@@ -31,7 +31,8 @@ const IDLE_AFTER: std::time::Duration = std::time::Duration::from_millis(50);
 pub enum Job {
     /// Appends entries to the log.
     Append {
-        /// A new commit index to write in the same batch. It covers only earlier entries.
+        /// A new commit index to write in the same batch. That index refers only to entries from
+        /// earlier jobs.
         committed: Option<Bytes>,
         /// The records, with consecutive indexes.
         records: Vec<(u64, Bytes)>,
@@ -91,13 +92,13 @@ impl Batch {
     }
 }
 
-/// The worker's view of the log's state in memory.
+/// The worker's interface to the log's in-memory state.
 pub trait Progress: Send + Sync {
     /// Records that all entries up to this index are durable.
     fn durable(&self, last: u64);
 
-    /// Returns the encoded commit index if it still has to be written, and all entries that it
-    /// covers were submitted to the worker.
+    /// Returns the encoded commit index if it still has to be written. Returns `None` until all
+    /// entries up to that index have been submitted to the worker.
     #[cfg(not(madsim))]
     fn take_committed(&self) -> Option<Bytes>;
 }
@@ -109,13 +110,13 @@ pub struct Worker {
     /// The stall detector, which is notified when each batch begins and ends.
     stall: Stall,
     progress: Arc<dyn Progress>,
-    /// Purged entries that are still on the disk.
+    /// The indexes of the purged entries that are still on the disk.
     removing: Range<u64>,
 }
 
 impl Worker {
-    /// Creates a worker. `first` is the index of the engine's first record or, if it is empty, of
-    /// the next one.
+    /// Creates a worker. `first` is the index of the engine's first record. If the engine is empty,
+    /// `first` is the index that the next record will get.
     pub fn new(
         engine: Arc<dyn LogEngine>,
         failure: Arc<Failure>,
@@ -143,15 +144,15 @@ impl Worker {
         self.finish(batch, &result);
     }
 
-    /// Returns a job that stores the commit index, if that has changed. The job must run after all
-    /// queued jobs.
+    /// Returns a job that stores the commit index, if the commit index has changed. The job must
+    /// run after all queued jobs.
     #[cfg(not(madsim))]
     fn committed_job(&self) -> Option<Job> {
         let (value, (done, _)) = (self.progress.take_committed()?, tokio::sync::oneshot::channel());
         Some(Job::Mark { mark: Mark::Committed, value, done })
     }
 
-    /// Fails the node if the log's files were deleted or replaced.
+    /// Stops the node with a fatal error if the log's files were deleted or replaced.
     #[cfg(not(madsim))]
     fn verify(&self) {
         if let Err(flaw) = self.engine.verify() {
@@ -217,7 +218,8 @@ impl Worker {
         }
     }
 
-    /// Whether purged entries remain to be removed. After a failure the worker writes nothing.
+    /// Whether there are purged entries left to remove. Always false after a failure, because the
+    /// worker then writes nothing.
     pub fn has_more(&self) -> bool {
         !self.removing.is_empty() && self.failure.message().is_none()
     }
@@ -302,7 +304,7 @@ impl Storage {
     /// Starts the worker.
     ///
     /// # Errors
-    /// If the system has no thread left.
+    /// If the system can't start another thread.
     pub fn start(mut worker: Worker) -> io::Result<Self> {
         use std::{
             sync::mpsc::RecvTimeoutError,
@@ -338,7 +340,8 @@ impl Storage {
         Ok(Self::Thread { jobs: Mutex::new(Some(jobs)), thread: Mutex::new(Some(thread)) })
     }
 
-    /// Queues a job. After [`Storage::close`] it is dropped, and its waiter is notified.
+    /// Queues a job. After [`Storage::close`], the job is dropped instead, and its waiter is
+    /// notified.
     pub fn submit(&self, job: Job) {
         let Self::Thread { jobs, .. } = self;
         if let Some(jobs) = jobs.lock().as_ref() {
@@ -347,7 +350,8 @@ impl Storage {
         }
     }
 
-    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until then.
+    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until the worker
+    /// has ended.
     pub fn close(&self) {
         let Self::Thread { jobs, thread } = self;
         jobs.lock().take();
@@ -362,7 +366,7 @@ impl Storage {
     /// Starts the worker.
     ///
     /// # Errors
-    /// None.
+    /// Never fails in simulation.
     pub fn start(mut worker: Worker) -> io::Result<Self> {
         let (jobs, mut queue) = tokio::sync::mpsc::unbounded_channel::<Job>();
         tokio::spawn(async move {
@@ -380,7 +384,8 @@ impl Storage {
         Ok(Self::Task(Mutex::new(Some(jobs))))
     }
 
-    /// Queues a job. After [`Storage::close`] it is dropped, and its waiter is notified.
+    /// Queues a job. After [`Storage::close`], the job is dropped instead, and its waiter is
+    /// notified.
     pub fn submit(&self, job: Job) {
         let Self::Task(jobs) = self;
         if let Some(jobs) = jobs.lock().as_ref() {

@@ -1,4 +1,5 @@
-//! Refuses messages from other clusters, and messages for other members, before Raft sees them.
+//! Refuses messages that come from another cluster or are addressed to another member, before Raft
+//! sees them.
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ use crate::{
     participation::Participation,
 };
 
-/// How long the alarm outlasts the last contact with another instance. Members call each other
-/// twice a second.
+/// How long the alarm about a member of another cluster instance stays raised after the last
+/// contact with that member. Members contact each other twice a second.
 const ALARM_LASTS: Duration = Duration::from_secs(10);
 
 /// Checks the senders of messages.
@@ -21,21 +22,22 @@ const ALARM_LASTS: Duration = Duration::from_secs(10);
 pub struct Admission {
     /// The cluster id that requests must carry.
     pub cluster: u64,
-    /// The node id that requests must address.
+    /// The node id to which requests must be addressed.
     pub node: u64,
-    /// This member's instance id.
+    /// The cluster's instance id, as this member has stored it.
     pub instance: InstanceId,
     /// Notified when a sender proves that the cluster already exists.
     pub participation: Participation,
-    /// Receives the alarm about a sender from another instance.
+    /// Used to raise an alarm when a sender belongs to another cluster instance.
     pub alarms: Alarms,
 }
 
 impl Admission {
-    /// Checks that a request is from this cluster's instance, and for this member.
+    /// Checks that a request comes from the same cluster and instance, and is addressed to this
+    /// member.
     ///
     /// # Errors
-    /// `FAILED_PRECONDITION`, with both sides' ids.
+    /// `FAILED_PRECONDITION`, with a message that names the expected and the actual ids.
     pub fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         let sender = self.check_names(sender)?;
         match self.other_instance(sender.node, sender.instance) {
@@ -63,16 +65,16 @@ impl Admission {
                 sender.to
             )));
         }
-        // A sender with an instance id proves that the cluster exists: only a cluster that has had
-        // a leader has such an id.
+        // If the sender has an instance id, the cluster already exists, because only a leader can
+        // create that id.
         if sender.instance != 0 && self.instance.get() == 0 {
             self.participation.note_contact(sender.node);
         }
         Ok(sender)
     }
 
-    /// Checks whether `member` belongs to a different cluster with the same name. If so, raises the
-    /// alarm and returns its message.
+    /// Checks whether `member` belongs to a different cluster with the same name. If so, raises an
+    /// alarm and returns the alarm's message.
     pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
         let (node, own) = (self.node, self.instance.get());
         #[cfg(madsim)]

@@ -1,8 +1,8 @@
-//! The leader's end of the replication stream. Requests are pipelined, and each outstanding
+//! The leader's side of the replication stream. Requests are pipelined, and each outstanding
 //! response has a deadline.
 //!
-//! This module sets the deadlines because a stream has none: writes to a dead connection stall
-//! instead of failing.
+//! This module enforces the deadlines itself, because a stream has no timeout: writes to a dead
+//! connection stall instead of failing.
 
 use std::{
     collections::VecDeque,
@@ -28,7 +28,7 @@ use crate::{log_store::NEXT_ENTRY_PURGED, runtime::Runtime, types::TypeConfig};
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {
-    /// A dedicated link connection.
+    /// A dedicated connection that uses the `ringfence_link` protocol.
     #[cfg(not(madsim))]
     Link(Box<dyn ringfence_link::Wire>),
     /// A gRPC call.
@@ -48,7 +48,8 @@ impl Transport {
     }
 }
 
-/// Opens the stream and sends the requests. The answers end with the first error.
+/// Opens the stream and sends the requests. The returned stream of answers ends after the first
+/// error.
 ///
 /// # Errors
 /// If the member can't be reached in time.
@@ -95,7 +96,8 @@ where
     }))
 }
 
-/// Forwards requests, and ends the stream when one needs purged entries; see [`NEXT_ENTRY_PURGED`].
+/// Forwards requests, and ends the stream when the next request would need purged entries; see
+/// [`NEXT_ENTRY_PURGED`].
 struct UntilPurged<S> {
     requests: S,
     purged: Arc<AtomicBool>,
@@ -111,12 +113,13 @@ impl<S: Stream + Unpin> Stream for UntilPurged<S> {
     }
 }
 
-/// Forwards `messages` until the sender of `given_up` is dropped. Then it ends, and drops
-/// `messages` at once.
+/// Forwards `messages` until the sender of `given_up` is dropped. The returned stream then ends,
+/// and `messages` is dropped immediately.
 ///
-/// A transport may keep a call's request stream alive after the caller has stopped reading
-/// responses. While openraft waits for the next request, it holds a lock that the next stream to
-/// the same member needs. That member would never get another entry (openraft issue 1828).
+/// This is needed because a transport may keep a call's request stream alive after the caller has
+/// stopped reading responses. While that stream waits for its next request, openraft holds a lock.
+/// A new stream to the same member needs that lock, so the member would never get another entry
+/// (openraft issue 1828).
 pub fn until<T: Send + 'static>(
     given_up: oneshot::Receiver<()>,
     messages: impl Stream<Item = T> + Send + Unpin + 'static,
@@ -131,7 +134,7 @@ pub fn until<T: Send + 'static>(
     Box::pin(messages)
 }
 
-/// In simulation, may delay messages or end the stream early, but never reorders it.
+/// In simulation, may delay messages or end the stream early, but never reorders messages.
 #[cfg(madsim)]
 pub fn in_order<T: Send + 'static>(
     kind: &'static str,
@@ -172,7 +175,8 @@ struct Answers {
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
     deadline_timer: Pin<Box<Sleep>>,
-    /// Dropping this sender together with the responses ends the request stream.
+    /// Dropping this sender ends the request stream. It is stored here so that it is dropped
+    /// together with the response stream.
     _requests_guard: oneshot::Sender<()>,
 }
 
@@ -186,7 +190,8 @@ impl Answers {
                         self.in_flight.settle();
                         Some(Ok(answer))
                     }
-                    // End with an error: after a clean end, openraft would resume where it stopped.
+                    // End the stream with an error. If the stream ended normally, openraft would
+                    // resume at the same purged entry.
                     None if self.purged.load(Ordering::Acquire) => Some(Err(Status::unavailable(
                         "entries that the member needs are purged: it gets a snapshot",
                     ))),
@@ -205,8 +210,8 @@ impl Answers {
     }
 }
 
-/// Returns the timer for the next check for overdue answers. Half the timeout is soon enough to
-/// notice a request sent meanwhile.
+/// Returns the timer that triggers the next check for overdue responses. The timer fires after half
+/// the timeout, so that a request that is sent in the meantime is also checked soon enough.
 fn deadline_timer(reply_timeout: Duration) -> Pin<Box<Sleep>> {
     Box::pin(tokio::time::sleep(reply_timeout / 2))
 }

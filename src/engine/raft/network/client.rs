@@ -1,4 +1,4 @@
-//! Implements openraft's network traits, through which it sends messages to other members.
+//! Implements the network traits through which openraft sends messages to other members.
 
 use std::{
     future::Future,
@@ -43,18 +43,19 @@ use crate::{
     types::{Addresses, TypeConfig, Vote},
 };
 
-/// The first backoff after a stream that opened and then failed. The retry limiter paces streams
-/// that fail to open.
+/// The initial backoff after a stream opened successfully and then failed. If a stream fails to
+/// open, the retry limiter delays the next attempt instead.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
 
-/// How long a snapshot's transfer may make no progress. It must exceed the time that the receiver
-/// needs to sync and install the snapshot after the last piece.
+/// How long a snapshot transfer may go without progress before it is abandoned. This must exceed
+/// the time that the receiver needs to sync and install the snapshot after receiving the last
+/// chunk.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
 
-/// How long the alarm about a follower that lost entries lasts: long enough for an alert to reach
-/// an operator.
+/// How long the alarm stays raised after a follower has lost entries. This is long enough for an
+/// alert to reach an operator.
 const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
 
 /// Creates openraft's clients for the other members.
@@ -64,11 +65,11 @@ pub struct Network {
     pub pool: Pool,
     /// The source of the snapshots to send.
     pub snapshots: Snapshots,
-    /// This member's participation, which decides whether it may ask for votes.
+    /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
     pub participation: Participation,
     /// The timeout for each response on the replication stream.
     pub reply_timeout: Duration,
-    /// Reports followers that have lost entries.
+    /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
 }
 
@@ -78,8 +79,8 @@ pub struct Link {
     target: u64,
     address: String,
     lane: Lane,
-    /// The number of entries that the member has acknowledged to this client. A client lasts for
-    /// one term at most.
+    /// The number of entries that the member has acknowledged to this client. A client is used for
+    /// at most one Raft term.
     acknowledged: AtomicU64,
 }
 
@@ -89,7 +90,7 @@ impl Network {
     }
 
     /// Sends a snapshot that readmits a member with an empty disk. `start` identifies the member's
-    /// current run.
+    /// current process, which changes when the member restarts.
     ///
     /// # Errors
     /// The reason why the member didn't accept the snapshot.
@@ -139,8 +140,8 @@ impl Link {
         Some(self.network.pool.sender(self.target))
     }
 
-    /// Fails if this member is quarantined. This keeps it from replicating as leader if it couldn't
-    /// hand leadership over.
+    /// Fails if this member is quarantined. This check keeps a quarantined leader from replicating
+    /// entries if it couldn't hand leadership over.
     async fn expect_not_quarantined(&self) -> Result<(), Status> {
         if self.network.participation.stage() != Stage::Quarantined {
             return Ok(());
@@ -150,7 +151,8 @@ impl Link {
         Err(Status::unavailable("this member is quarantined"))
     }
 
-    /// Raises an alarm if the member rejects an entry that it has already acknowledged.
+    /// Raises an alarm if the member's answer shows that it lacks an entry that it acknowledged
+    /// earlier.
     fn note_answer(&self, answer: &StreamAppendResult<TypeConfig>) {
         match answer {
             Ok(Some(last)) => drop(self.acknowledged.fetch_max(last.index + 1, Ordering::Relaxed)),
@@ -170,11 +172,11 @@ impl Link {
         self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
     }
 
-    /// If the last attempt to reach the member failed, waits until the retry limiter allows the
-    /// next one.
+    /// If the last attempt to reach the member failed, waits until the retry limiter allows another
+    /// attempt.
     ///
     /// # Errors
-    /// Another client of that member made that attempt first.
+    /// If another client for the same member has used up the allowed attempt during the wait.
     async fn wait_for_retry(&self) -> Result<(), RPCError<TypeConfig>> {
         let limiter = self.network.pool.limiter();
         let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
@@ -182,7 +184,8 @@ impl Link {
         limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
     }
 
-    /// Records an attempt's result, which paces later attempts.
+    /// Reports an attempt's result to the retry limiter, which decides when the next attempt is
+    /// allowed.
     fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
         let (pool, now) = (&self.network.pool, Instant::now());
         match &result {
@@ -208,8 +211,9 @@ impl Link {
         option: RPCOption,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        // Request no votes before taking part: other founders take this member's stage as proof
-        // that it has never led, and has acknowledged nothing.
+        // Don't request votes before this member takes part in Raft. Other founders rely on the
+        // fact that a member at an earlier stage has never been leader and has acknowledged
+        // nothing.
         if self.network.participation.stage() != Stage::TakesPart {
             return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
         }
@@ -236,7 +240,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
-        // If the rate limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
+        // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
         let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
@@ -246,8 +250,8 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let answer =
             self.record_attempt(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
         let answer = convert::append_response_from(&answer).map_err(|error| network_error(&error))?;
-        // A heartbeat names an entry that the member has acknowledged, so a conflict means that the
-        // member lost it.
+        // A heartbeat refers to an entry that the member has acknowledged, so a conflict means that
+        // the member has lost that entry.
         if answer == AppendEntriesResponse::Conflict {
             self.report_reversion();
         }
@@ -386,8 +390,8 @@ async fn send_snapshot(
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Awaits a transfer, and abandons it if `moved` reports no progress for too long. A lost message
-/// causes no error by itself.
+/// Awaits a transfer, and abandons it if `moved` reports no progress for too long. The timeout is
+/// needed because a lost message causes no error by itself.
 async fn while_progressing<T>(
     moved: &Notify,
     transfer: impl Future<Output = Result<T, Status>> + Send,
@@ -437,8 +441,8 @@ fn not_now() -> Status {
     Status::unavailable("the member was unreachable a moment ago; backing off")
 }
 
-/// Converts a failure into the error after which openraft backs off. Immediate retries would only
-/// burden a failing member.
+/// Converts a failure into openraft's `Unreachable` error, which makes openraft back off. Immediate
+/// retries would only add load to a failing member.
 fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
 }

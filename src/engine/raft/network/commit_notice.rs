@@ -1,15 +1,16 @@
-//! Commit notices tell a follower the commit index. Where possible, they are piggybacked on
-//! entries.
+//! Delays commit notices, so that they can be piggybacked on the next entries. A commit notice is
+//! an append request that carries only a new commit index.
 //!
-//! A client that writes in a loop produces the next entry before the notice is needed. An immediate
-//! notice would cost each member as many wake-ups as the entry itself, just while the response is
-//! on its way to the client. When writes are rare, a delay gains nothing and holds up the
-//! follower's watchers and lock waiters.
+//! When a client writes in a loop, its next entry arrives before the follower needs the notice.
+//! Sending the notice immediately would cost each member as many wake-ups as the entry did, and
+//! would compete with sending the response to the client. When writes are rare, notices aren't
+//! delayed: a delay would save nothing, and would hold up the follower's watchers and lock waiters.
 //!
-//! Skipping a request is safe: openraft doesn't count responses, it only checks the index that they
-//! acknowledge. Linearizable reads on a follower aren't delayed, because the heartbeat that
-//! confirms the leader also carries the commit index. Neither are the writes of attached sessions,
-//! which a follower answers only once it has applied them.
+//! Skipping a notice is safe, because openraft doesn't count responses. It only checks the index
+//! that a response acknowledges. Linearizable reads on a follower aren't delayed, because the
+//! heartbeat that confirms the leader also carries the commit index. The notice for an attached
+//! session's write is never delayed, because a follower answers such a write only after applying
+//! it.
 
 use std::time::Duration;
 
@@ -22,16 +23,17 @@ use crate::types::TypeConfig;
 
 /// How long a notice waits for further entries.
 const DELAY: Duration = Duration::from_millis(1);
-/// The delay after entries with many requests, whose callers take longer to write again. Followers
-/// then apply while the next entries are being written to disk, instead of competing with the
-/// callers for CPU.
+/// The delay that is used after an entry with many requests, because that many callers take longer
+/// to send their next writes. With the longer delay, followers apply the entry while the next
+/// entries are being written to disk, instead of competing with the callers for CPU.
 const DELAY_AFTER_LARGE_BATCH: Duration = Duration::from_millis(5);
-/// Extra time after the delay within which entries still count as in time, because timers fire up
-/// to a millisecond late.
+/// Entries that arrive this long after the delay has ended still count as having arrived within the
+/// delay. Timers fire up to a millisecond late.
 const LATE: Duration = Duration::from_millis(1);
 
-/// Delays a request that carries only the commit index, so that the next entries carry it instead.
-/// If the last notice waited in vain for entries, the next one is sent at once.
+/// Delays a request that carries only the commit index (a notice), so that the next entries can
+/// carry that index instead. If no entries arrived during the previous notice's delay, the next
+/// notice is sent immediately.
 pub fn with_commit_notices<S>(
     requests: S,
 ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static
@@ -47,13 +49,15 @@ where
 
 struct CommitNotices<S> {
     requests: Fuse<S>,
-    /// The current delay, chosen from the last entries.
+    /// The current delay for notices, which depends on the number of requests in the latest
+    /// entries.
     notice_delay: Duration,
     timer: Option<std::pin::Pin<Box<tokio::time::Sleep>>>,
-    /// When the last notice was sent alone, because no entries came within its delay.
+    /// The time at which the last notice was sent without entries, because none arrived during its
+    /// delay.
     sent_alone_at: Option<Instant>,
-    /// The index of the last entry with a write of an attached session. Its client waits for the
-    /// commit notice, so that notice isn't delayed.
+    /// The index of the last entry that contains a write from an attached session. That session's
+    /// client waits for the commit notice, so the notice isn't delayed.
     awaited: Option<u64>,
 }
 
@@ -62,8 +66,8 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
         let mut request = self.requests.next().await?;
         let came = Instant::now();
         while self.sent_alone_at.is_none() && self.awaited.is_none() && request.entries.is_empty() {
-            // Reuse an earlier notice's timer, and reset it if it fires early. That is cheaper than
-            // a timer per notice.
+            // Reuse the timer from an earlier notice, and reset that timer if it fires too early.
+            // That is cheaper than creating a timer for each notice.
             let expiry = self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(came + self.notice_delay)));
             tokio::select! {
                 biased;
@@ -150,8 +154,8 @@ mod tests {
         AppendEntriesRequest { entries: vec![LogEntry { log_id: id(index), payload }], ..request(committed, &[]) }
     }
 
-    /// Returns a sender and a request stream that, like openraft's, must not be polled after its
-    /// end.
+    /// Returns a sender and a request stream. Like openraft's stream, this stream must not be
+    /// polled after it has ended.
     fn openraft() -> (Requests, impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static) {
         let (openraft, requests) = mpsc::unbounded();
         let requests = futures::stream::unfold(requests, |mut requests: mpsc::UnboundedReceiver<_>| async move {

@@ -26,12 +26,12 @@ use versions::Versions;
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     /// Each key's replaced versions and tombstones, oldest first. Each list is in an `Arc` to keep
-    /// writes cheap: after the map was cloned, a write copies a whole node of the map, which would
-    /// otherwise copy the lists of all keys in that node.
+    /// writes cheap: after the map was cloned, a write copies a whole node of the map. Without the
+    /// `Arc`, that would also copy the list of every key in the node.
     by_key: OrdMap<Bytes, Arc<Versions>>,
-    /// The revisions after the compacted one, oldest first.
+    /// The revisions newer than the compacted revision, oldest first.
     revisions: Vector<RevisionVersions>,
-    /// The total size of these revisions; see [`RevisionVersions::cost`].
+    /// The total size of `revisions`, in bytes; see [`RevisionVersions::cost`].
     pub bytes: u64,
     spills: Spills,
 }
@@ -40,7 +40,7 @@ pub(super) struct History {
 /// written often.
 const VERSION_BYTES: u64 = 128;
 
-/// The versions that one revision made, tombstones included.
+/// The versions that one revision wrote, tombstones included.
 #[derive(Clone, Debug)]
 pub(super) enum RevisionVersions {
     One(PastVersion),
@@ -122,7 +122,7 @@ impl History {
         self.by_key.values().map(|versions| &**versions)
     }
 
-    /// Returns the first key at or after `from`.
+    /// Returns the first key that is greater than or equal to `from`.
     pub fn key_from(&self, from: &[u8]) -> Option<&[u8]> {
         self.by_key.get_next(from).map(|(key, _)| &key[..])
     }
@@ -132,7 +132,7 @@ impl History {
         self.by_key.range::<_, [u8]>((Bound::Unbounded, end)).next_back().map(|(key, _)| &key[..])
     }
 
-    /// The newest revision that changed something and wasn't compacted.
+    /// The newest revision that changed something and hasn't been compacted.
     pub fn newest_revision(&self) -> Option<Revision> {
         self.revisions.last().map(RevisionVersions::revision)
     }
@@ -143,7 +143,8 @@ impl History {
         self.revisions.focus().narrow(first..).into_iter()
     }
 
-    /// Returns a revision's index in the list, or else its insertion point.
+    /// Returns `Ok` with a revision's index in the list, or `Err` with the index at which the
+    /// revision would be inserted.
     fn find_revision(&self, revision: Revision) -> Result<usize, usize> {
         // Revisions are usually consecutive, so try the direct offset first.
         let after = revision.saturating_sub(self.revisions.front().map_or(0, RevisionVersions::revision));
@@ -154,8 +155,9 @@ impl History {
         }
     }
 
-    /// Returns the revision to compact to, so that the remaining history takes at most `bytes_max`.
-    /// It is at most `revisions_max` revisions from the oldest.
+    /// Returns the revision to compact to, so that the remaining history takes at most `bytes_max`
+    /// bytes. Returns an earlier revision if that compaction would drop more than `revisions_max`
+    /// revisions.
     pub fn excess(&self, bytes_max: u64, revisions_max: usize) -> Option<Revision> {
         let mut left = self.bytes;
         let too_many = self.revisions.iter().take(revisions_max).take_while(|revision| {
@@ -166,8 +168,9 @@ impl History {
         too_many.last().map(RevisionVersions::revision)
     }
 
-    /// Discards the versions replaced or deleted up to `revision`, and returns the bytes of their
-    /// keys and values. Takes time proportional to their number.
+    /// Discards the versions that were replaced or deleted up to `revision`, and returns the total
+    /// size of their keys and values. The time taken is proportional to the number of discarded
+    /// versions.
     pub fn compact(&mut self, revision: Revision) -> u64 {
         let mut forgotten = 0;
         while self.revisions.front().is_some_and(|oldest| oldest.revision() <= revision)
@@ -175,7 +178,8 @@ impl History {
         {
             self.bytes = self.bytes.saturating_sub(oldest.cost());
             for version in oldest.versions() {
-                // Discard the key's earlier versions, and this one too if it is a tombstone.
+                // Discard the key's earlier versions. If this version is a tombstone, discard it
+                // too.
                 let upto = oldest.revision() - u64::from(!version.is_deleted());
                 forgotten += self.forget(version.key(), upto);
             }
@@ -202,7 +206,7 @@ impl History {
         bytes
     }
 
-    /// Returns the complete version, reading it from its spill if necessary.
+    /// Returns the complete version. If the version was spilled, reads it back from the spill file.
     pub fn read(&self, version: &PastVersion) -> Result<PackedVersion, Unreadable> {
         match version.in_memory() {
             Ok(packed) => Ok(packed.clone()),
@@ -239,8 +243,8 @@ impl History {
 
     /// See [`crate::State::spill`].
     pub fn spill(&mut self, batch: &mut SpilledBatch, versions_max: usize, compacted: Revision) -> bool {
-        // Ignore a batch that doesn't continue from this state's last spill, because it was
-        // gathered from another state.
+        // Ignore a batch that doesn't begin where this state's last spill ended. Such a batch was
+        // gathered from a different state.
         if ![batch.after, batch.until].contains(&self.spills.until) {
             return false;
         }
@@ -250,7 +254,7 @@ impl History {
         }
         let spill = self.spills.number(&batch.spill, batch.until);
         for version in batch.versions.by_ref().take(versions_max) {
-            // Every version in a batch is in memory, so this never skips one.
+            // Every version in a batch is in memory, so the `continue` is never reached.
             let Ok(packed) = version.in_memory() else { continue };
             let bytes = packed.as_ref().len() as u64;
             let location = SpillLocation { spill, offset: batch.offset, bytes, size: packed.size() as u64 };
@@ -261,8 +265,8 @@ impl History {
         batch.versions.len() > 0
     }
 
-    /// Replaces a version with `other` in the index by key and in the index by revision, if it is
-    /// still in them.
+    /// Replaces `version` with `other` in both `by_key` and `revisions`. Does nothing where
+    /// `version` is no longer present.
     fn replace(&mut self, version: &PastVersion, other: &PastVersion) {
         let revision = version.mod_revision();
         if let Some(versions) = self.by_key.get_mut(version.key())

@@ -1,7 +1,8 @@
-//! A version in the history: either complete, or a stub for one that was [spilled](crate::spill).
+//! A version in the history. It is either a complete version, or a stub that stands for a
+//! [spilled](crate::spill) version.
 //!
-//! A stub begins like any packed version, with the key, the flags and the revision. The location of
-//! the complete version follows.
+//! A stub begins like any packed version, with the key, the flags and the revision. After those,
+//! the stub holds the location of the complete version.
 
 use std::borrow::Borrow;
 
@@ -66,12 +67,12 @@ impl PastVersion {
         self.location().map_or_else(|| self.0.size(), |location| location.size as usize)
     }
 
-    /// Whether both share the same allocation.
+    /// Whether `self` and `other` share the same allocation.
     pub fn is(&self, other: &Self) -> bool {
         self.0.is(&other.0)
     }
 
-    /// Returns the complete version, or else its location in a spill.
+    /// Returns the complete version if it is in memory, or else `Err` with its location in a spill.
     pub(super) fn in_memory(&self) -> Result<&PackedVersion, SpillLocation> {
         self.location().map_or(Ok(&self.0), Err)
     }

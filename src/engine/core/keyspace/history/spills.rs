@@ -12,10 +12,11 @@ use crate::keyspace::packed::PackedVersion;
 use crate::refusal::Refusal;
 use crate::spill::Spill;
 
-/// The size of the checksum before each spilled version, which detects corrupt or misplaced data.
+/// The size of the checksum that precedes each spilled version. The checksum detects corrupt or
+/// misplaced data.
 pub(super) const CHECKSUM_BYTES: usize = size_of::<u64>();
 
-/// Spills that are still needed, the oldest first.
+/// The spills that reads may still need, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Spills {
     needed: Vector<NeededSpill>,
@@ -41,7 +42,8 @@ pub(crate) struct Unreadable {
 }
 
 impl Unreadable {
-    /// Returns the refusal for a read that needs the version: as if its revision were compacted.
+    /// Returns the refusal for a read that needs the unreadable version. The refusal reports the
+    /// requested revision as compacted.
     pub fn refusal(&self, requested: Revision) -> Refusal {
         Refusal::RevisionCompacted { requested, compacted: self.until }
     }
@@ -55,7 +57,7 @@ impl From<Unreadable> for io::Error {
 }
 
 impl Spills {
-    /// Registers the newest spill, which holds versions replaced up to `until`, and returns its
+    /// Registers the newest spill, which holds versions replaced up to `until`. Returns the spill's
     /// number.
     pub fn number(&mut self, spill: &Arc<dyn Spill>, until: Revision) -> u64 {
         let newest = self.needed.last().map(|needed| (needed.number, Arc::ptr_eq(&needed.spill, spill)));
@@ -71,7 +73,7 @@ impl Spills {
         number
     }
 
-    /// Drops the spills that only compacted revisions needed.
+    /// Drops the spills that were needed only for revisions that are now compacted.
     pub fn forget(&mut self, compacted: Revision) {
         while self.needed.front().is_some_and(|needed| needed.until <= compacted) {
             self.needed.pop_front();

@@ -1,8 +1,9 @@
 //! The past versions of one key, oldest first.
 //!
-//! Most keys have few versions, but a hot key may have a hundred thousand. A persistent vector
-//! takes kibibytes even when short, and a plain one must be copied whole after a clone. So short
-//! lists are plain, and long ones persistent.
+//! Most keys have few versions, but a frequently written key may have a hundred thousand. A
+//! persistent vector takes several KiB even when it is short. A plain vector is small, but must be
+//! copied whole on the first write after the state was cloned. So short lists use plain vectors,
+//! and long lists use persistent vectors.
 
 use std::collections::VecDeque;
 
@@ -53,7 +54,8 @@ impl Versions {
         (0..self.len()).filter_map(|index| self.get(index))
     }
 
-    /// Returns the index of the version with this revision, or else its insertion point.
+    /// Returns `Ok` with the index of the version that has this revision, or `Err` with the index
+    /// at which such a version would be inserted.
     pub fn find(&self, revision: Revision) -> Result<usize, usize> {
         match self {
             Self::Short(versions) => versions.binary_search_by_key(&revision, PastVersion::mod_revision),

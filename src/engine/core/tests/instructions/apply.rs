@@ -1,6 +1,8 @@
-//! Workloads for counting the instructions of `apply`, which are the same on every machine; see
-//! `scripts/instructions`. The arguments are the workload (`put`, `get`, `lock` or `txn`) and the
-//! number of neighbours: existing keys, or waiters for the same lock.
+//! Workloads for counting the CPU instructions that `apply` executes. Unlike timings, the counts
+//! are the same on every machine; see `scripts/instructions`.
+//!
+//! The first argument is the workload: `put`, `get`, `lock` or `txn`. The second is the number of
+//! "neighbours", which are keys that already exist, or waiters for the same lock.
 
 use std::hint::black_box;
 
@@ -101,7 +103,7 @@ fn main() {
     match work.as_str() {
         "put" => counted_entries(&mut state, &entries(&|turn| vec![txn(vec![put(spread(turn))])])),
         "get" => counted_reads(&state, &(0..ENTRIES).map(|turn| get(spread(turn))).collect::<Vec<_>>()),
-        // The owner releases the lock, which goes to the next waiter, and then claims it again.
+        // The owner releases the lock to the next waiter, and then joins the queue again.
         "lock" => {
             let turns = |turn| {
                 let session = turn % (neighbours + 1) + 1;

@@ -1,5 +1,6 @@
-//! Generates random entries. They use few sessions, keys and names, so that commands collide, and
-//! time steps close to a TTL. Some numbers are arbitrary, because a log can hold anything.
+//! Generates random log entries. The entries use few sessions, keys and names, so that commands
+//! conflict, and the clock advances in steps close to a TTL. Some numbers are completely arbitrary,
+//! because a log can contain anything.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -10,7 +11,8 @@ use ringfence_core::{
     Target, Txn, Which,
 };
 
-/// Keys that nest, that sort between others, and that look like claims.
+/// The keys to use. Some are nested below others, some sort between a key and its children, and
+/// some look like claims.
 const KEYS: [&str; 9] = [
     "a",
     "a-b",
@@ -24,7 +26,7 @@ const KEYS: [&str; 9] = [
 ];
 const NAMES: [&str; 3] = ["lock", "n", "a"];
 
-/// Generates a number up to `small`, and rarely an arbitrary one.
+/// Generates a number that is usually at most `small`, but occasionally arbitrary.
 pub fn number(small: u64) -> impl Strategy<Value = u64> {
     prop_oneof![60 => 0..=small, 1 => any::<u64>()]
 }

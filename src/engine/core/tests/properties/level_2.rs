@@ -12,7 +12,8 @@ use ringfence_core::{
 
 use crate::generate::{self, number};
 
-/// Keys that overlap as prefixes. Some are below names that [`generate`] uses as locks.
+/// The keys to use. Some keys are prefixes of others, and some are below the lock names that
+/// [`generate`] uses.
 const KEYS: [&str; 8] = ["a", "a-b", "a/b", "b", "lock/1", "lock/2", "lock/x/1", "/n//2"];
 
 fn key() -> impl Strategy<Value = Bytes> {

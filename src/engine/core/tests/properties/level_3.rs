@@ -1,5 +1,5 @@
-//! Random logs of feature level 3: tree nodes and expiring keys, among the commands of lower
-//! levels. `released-3.hashes` depends on these strategies, so they never change.
+//! Generates random logs of feature level 3, which mix tree nodes and expiring keys with the
+//! commands of lower levels. Never change these strategies: `released-3.hashes` depends on them.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -14,7 +14,7 @@ use ringfence_core::{
 use crate::level_2;
 
 const ATTACHED: SessionId = SessionId(9);
-/// The longest path of level 3.
+/// The maximum length of a path at level 3.
 const PATH_BYTES_MAX: usize = 4094;
 
 fn path() -> impl Strategy<Value = Bytes> {
@@ -105,8 +105,9 @@ fn on_nodes(ops: Vec<TreeOp>) -> Command {
     Command::Tree(Tree { session: Some(ATTACHED), ids: Vec::new(), ops })
 }
 
-/// Builds a log that creates the tree's root, and then has one entry for each item of `steps`: a
-/// clock advance with its commands. The attached session numbers its writes, as a connection does.
+/// Builds a log that creates the tree's root, and then has one entry for each item in `steps`. An
+/// item says how far the clock advances and which commands run. The attached session's writes get
+/// consecutive sequence numbers, as on a real connection.
 fn log(steps: Vec<(u64, Vec<Command>)>) -> Vec<Entry> {
     let found = on_nodes(vec![TreeOp { path: "/".into(), action: Action::Found }]);
     let founding = (0, vec![Command::RaiseLevel { level: 3 }, open(), found]);
@@ -139,8 +140,8 @@ pub fn entries() -> impl Strategy<Value = Vec<Entry>> {
     vec((step_ms, vec(command, 1..4)), 10..40).prop_map(log)
 }
 
-/// Builds a log that reaches the limits that level 4 changes: operations per request, nodes per
-/// session, and long keys deleted per entry.
+/// Builds a log that reaches three limits which are different at level 4: operations per request,
+/// nodes per session, and long keys deleted per entry.
 pub fn at_the_limits() -> Vec<Entry> {
     let create = |name: &str, count: usize, lifetime| {
         let action = Action::Create { data: None, acl: Acl::default(), lifetime, sequential: true };

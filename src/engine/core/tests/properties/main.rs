@@ -78,8 +78,8 @@ fn logs(length: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Entry>> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Writing and restoring a snapshot at any point changes neither the state, nor later outcomes,
-    /// nor the hash. Two replicas that apply the same entries have the same hash.
+    /// Writing and restoring a snapshot at any point doesn't change the state, its hash or later
+    /// outcomes. Two replicas that apply the same entries have the same hash.
     #[test]
     fn a_restored_state_behaves_like_the_original(entries in logs(1..40), cut in any::<prop::sample::Index>()) {
         let (before, after) = entries.split_at(cut.index(entries.len()));
@@ -103,8 +103,7 @@ proptest! {
         assert_same_answers(&original, &restored);
     }
 
-    /// Every invariant holds after every entry, and everything agrees with a model that is too
-    /// simple to be wrong.
+    /// After every entry, all invariants hold, and the state agrees with a much simpler model.
     #[test]
     fn the_state_agrees_with_the_model(entries in logs(1..40), ranges in prop::collection::vec(generate::range(), 3)) {
         let mut state = State::default();
@@ -121,8 +120,8 @@ proptest! {
         }
     }
 
-    /// A state with spilled values gives the same answers and later outcomes as one that keeps them
-    /// in memory, whenever it spills.
+    /// A state that spills values gives the same answers and outcomes as a state that keeps all
+    /// values in memory, no matter when the spills happen.
     #[test]
     fn a_spilled_state_is_the_same(entries in logs(1..40), each in 1..6_usize, step in 1..4_usize) {
         let (mut original, mut spilled) = (State::default(), State::default());
@@ -161,7 +160,7 @@ proptest! {
         }
     }
 
-    /// A request that is refused leaves the state as an entry without it would.
+    /// An entry with a refused request produces the same state as that entry without the request.
     #[test]
     fn a_refused_request_changes_nothing(entries in logs(1..25), command in level_2::command()) {
         let mut state = State::default();
@@ -180,7 +179,7 @@ proptest! {
         }
     }
 
-    /// Applying entries to a state doesn't change its clones.
+    /// Applying entries to a state doesn't change earlier clones of that state.
     #[test]
     fn applying_leaves_clones_alone(entries in logs(2..20)) {
         let (last, before) = entries.split_last().unwrap();
@@ -195,8 +194,8 @@ proptest! {
         prop_assert_eq!(clone.verify_invariants(), Ok(()));
     }
 
-    /// Tampered records are either refused, or give a state that keeps all invariants. They never
-    /// cause a panic.
+    /// Restoring tampered records either fails, or gives a state in which all invariants hold. It
+    /// never panics.
     #[test]
     fn damaged_records_are_refused(
         entries in logs(1..20),

@@ -1,5 +1,6 @@
-//! A simple model of the state. It learns the keyspace from the changes alone, keeps a whole copy
-//! of the map for each revision, and finds owners by walking a queue from its beginning.
+//! A simple model of the state. The model rebuilds the keyspace from the reported changes alone,
+//! and keeps a full copy of the map for each revision. It finds a queue's owners by walking the
+//! queue from the front.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ type Map = BTreeMap<Bytes, KeyVersion>;
 
 #[derive(Default)]
 pub struct Model {
-    /// The map as of each revision that changed it; the first is the empty one.
+    /// A copy of the map for each revision that changed it. The first copy is the empty map.
     maps: BTreeMap<u64, Map>,
     revision: u64,
     changes: Vec<std::sync::Arc<ringfence_core::Change>>,
@@ -27,7 +28,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// Applies one entry's outcome to the model, and compares the state with it.
+    /// Applies one entry's outcome to the model, and compares the state with the model.
     pub fn follow(&mut self, state: &State, outcome: &Outcome) {
         if self.maps.is_empty() {
             self.maps.insert(0, Map::new());

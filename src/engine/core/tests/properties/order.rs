@@ -1,4 +1,5 @@
-//! Tests that a connection's writes are applied in sequence, whatever their order of arrival.
+//! Tests that a connection's writes are applied in sequence order, regardless of the order in which
+//! they arrive.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -9,7 +10,8 @@ use ringfence_core::{Command, Entry, Op, OpenSession, Put, Request, RequestId, S
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Each request runs once, after its predecessor, in any order of arrival and with any repeats.
+    /// Each request runs once, after the previous request, even if requests arrive out of order or
+    /// repeatedly.
     #[test]
     fn writes_of_a_connection_are_done_in_their_order(entries in vec(vec(1..9_u64, 0..6), 1..20)) {
         let session = SessionId(1);

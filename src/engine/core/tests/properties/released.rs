@@ -1,10 +1,10 @@
-//! Checks that logs of released feature levels give exactly the same results as in their release,
-//! including each refusal. That matters because members replay such logs, and apply them beside
-//! older members.
+//! Checks that a log of a released feature level gives exactly the same results, including
+//! refusals, as it did in that release. This matters because members replay old logs, and may apply
+//! the same log as members that run an older release.
 //!
-//! `released.hashes` has the results of 628441e, `released-2.hashes` those of 72fe5b4, and
-//! `released-3.hashes` those of c3e6907. Never change those files, or the strategies that generate
-//! the logs.
+//! The expected results come from these commits: 628441e for `released.hashes`, 72fe5b4 for
+//! `released-2.hashes`, and c3e6907 for `released-3.hashes`. Never change those files, or the
+//! strategies that generate the logs.
 
 use std::fmt::Write as _;
 
@@ -24,7 +24,7 @@ use crate::{generate, level_2, level_3};
 
 /// The number of logs of each kind.
 const LOGS: usize = 192;
-/// One in this many logs begins with more keys than one deletion may remove.
+/// One in this many logs begins by creating more keys than a single deletion may remove.
 const LARGE_EACH: usize = 48;
 
 fn put(key: Bytes, value: Bytes, session: Option<SessionId>, sequential: bool) -> Op {
@@ -47,8 +47,8 @@ fn text(text: &'static str) -> Bytes {
     Bytes::from_static(text.as_bytes())
 }
 
-/// Generates commands that the first release mostly refused: sizes and numbers around their limits,
-/// spans that are empty or touch, names with slashes at their ends.
+/// Generates commands that the first release mostly refused. They have sizes and numbers near the
+/// limits, empty or adjacent spans, and names that begin or end with a slash.
 fn refused() -> impl Strategy<Value = Command> {
     let keys = || prop::sample::select(&["a", "b", "c", "k/", "k/1"][..]).prop_map(text);
     let large = prop::sample::select(&[1 << 19, 1 << 20, (1 << 20) + 1, 3 << 19][..]);
@@ -98,7 +98,8 @@ fn refused_entries() -> impl Strategy<Value = Vec<Entry>> {
     })
 }
 
-/// Creates and deletes just over ten thousand keys. Then binds as many to a session, and closes it.
+/// Builds a log that creates and deletes just over ten thousand keys, then binds the same number of
+/// keys to a session, and closes the session.
 fn many_keys() -> Vec<Entry> {
     let session = SessionId(1);
     let hundred = |bound| (0..100).map(|_| put(text("k/"), text("v"), bound, true)).collect();
@@ -113,7 +114,8 @@ fn many_keys() -> Vec<Entry> {
     commands.into_iter().map(|command| Entry { requests: vec![command.into()], ..Entry::default() }).collect()
 }
 
-/// Returns all logs for the first release, using only the feature levels that it knew.
+/// Returns all logs to compare with the first release. They use only the feature levels that the
+/// first release supported.
 fn logs() -> Vec<Vec<Entry>> {
     let mut runner = TestRunner::deterministic();
     let (any, refused) = (generate::entries(1..60), refused_entries());
@@ -214,8 +216,8 @@ fn stats(out: &mut String, state: &State) {
     writeln!(out, "{bytes} {history_bytes} {hash} {level}").unwrap();
 }
 
-/// Formats one line per log: its index, how many of its requests were refused, and a hash of all
-/// its results, including those after a snapshot.
+/// Formats one line per log, with the log's index, the number of refused requests, and a hash of
+/// all results. The state is restored from a snapshot halfway through each log.
 fn lines(logs: &[Vec<Entry>]) -> String {
     let mut lines = String::new();
     for (at, log) in logs.iter().enumerate() {

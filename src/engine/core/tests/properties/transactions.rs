@@ -93,7 +93,8 @@ fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
     assert_eq!(answer.keys, expected, "{range:?}");
 }
 
-/// Replays a successful transaction on `map`, and checks its reply. Comparisons see `before`.
+/// Replays on `map` a transaction that wasn't refused, and checks the transaction's reply.
+/// Comparisons are evaluated against `before`.
 fn follow(before: &Map, map: &mut Map, txn: &Txn, reply: &TxnReply, (wall_ms, level): (u64, u32)) {
     let succeeded = txn.compare.iter().all(|compare| holds(before, compare));
     assert_eq!(reply.succeeded, succeeded, "{:?}", txn.compare);
@@ -154,7 +155,7 @@ proptest! {
             state.apply(entry);
         }
         for txn in txns {
-            // Let due sessions expire first.
+            // First end the sessions whose deadlines have passed.
             state.apply(&Entry::default());
             let (before, revision) = (map(&state), stats(&state).revision);
             let read = state.read(&ReadTxn(txn.clone()));

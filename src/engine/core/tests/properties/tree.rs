@@ -1,5 +1,6 @@
-//! Compares the tree with a model, a plain map of nodes, under tree operations, native deletions,
-//! expiry and snapshots. Also tests nodes with very many children.
+//! Compares the tree with a model that is a plain map of nodes. The inputs are tree operations,
+//! deletions through the key-value API, expiries and snapshots. Also tests nodes with very many
+//! children.
 
 use std::collections::BTreeMap;
 
@@ -114,7 +115,8 @@ impl Model {
         self.touched_ms.insert(parent(path).to_owned(), self.clock_ms);
     }
 
-    /// Removes nodes in one revision, unless that would leave orphans.
+    /// Removes the nodes that `goes` selects, in one revision, unless that would leave a node
+    /// without its parent.
     fn remove_all(&mut self, goes: impl Fn(&Self, &str) -> bool) -> bool {
         let below_root = self.nodes.keys().skip(1).cloned();
         let (gone, staying): (Vec<_>, Vec<_>) = below_root.partition(|path| goes(self, path));
@@ -160,8 +162,8 @@ impl Model {
 #[derive(Clone, Debug)]
 enum Input {
     Multi(Vec<TreeOp>),
-    /// A multi from which the operations that would fail are removed, since few long random multis
-    /// would succeed.
+    /// A batch of operations (a ZooKeeper "multi") from which the failing operations are removed.
+    /// Otherwise few long random batches would succeed.
     GoodMulti(Vec<TreeOp>),
     DeleteKeys {
         path: &'static str,
@@ -285,7 +287,7 @@ fn a_full_session_ends_in_one_revision_under_one_parent_or_many() {
         let before = stats(&state).revision;
         apply(&mut state, 0, Command::CloseSession { id: SESSION }).unwrap();
         assert_eq!((stats(&state).revision, stats(&state).ends), (before + 1, parents as u64));
-        // Make one more node expire than a single entry may delete.
+        // Add one more expiring node, so that more nodes expire than a single entry may delete.
         apply(&mut state, 0, open()).unwrap();
         create(&mut state, 1, Lifetime::TtlMs(1), |_| "/more".to_owned()).unwrap();
         state.apply(&Entry { clock_ms: CONTAINER_END_MS, ..Entry::default() });

@@ -1,8 +1,8 @@
-//! Runs the scripts under `testscripts/`: one command per line, followed by the expected output.
+//! Runs the scripts under `testscripts/`. A script has one command per line, followed by the
+//! expected output. `testscripts/README.md` lists the commands.
 //!
-//! After a change that is meant to change outputs, run `UPDATE_GOLDENFILES=1 cargo test -p
-//! ringfence-core --test scripts` and read every line that differs before it is committed. The
-//! scripts' commands are listed in `testscripts/README.md`.
+//! To update the expected outputs after an intended change, run `UPDATE_GOLDENFILES=1 cargo test -p
+//! ringfence-core --test scripts`. Read every changed line before you commit.
 
 mod input;
 mod output;
@@ -23,11 +23,11 @@ use ringfence_core::{Entry, Request, State};
 
 use crate::input::{Input, Question};
 
-/// The leader's wall clock runs this far ahead of the state's clock, so that outputs can't confuse
-/// the two.
+/// The leader's wall clock runs this far ahead of the state's clock, so that a script's output
+/// shows which of the two clocks a time came from.
 const WALL_AHEAD_MS: u64 = 1_000_000;
 
-/// Runs one script's commands against its own state.
+/// Runs one script's commands. Each script has its own state.
 #[derive(Default)]
 struct Runner {
     state: State,

@@ -54,7 +54,8 @@ pub fn refused(refusal: &Refusal) -> String {
     format!("refused, {}: {refusal}", variant(refusal))
 }
 
-/// Returns the variant's name, which matches the service's name for the reason.
+/// Returns the name of the refusal's variant, which is also the name that the service reports as
+/// the reason.
 fn variant(refusal: &Refusal) -> String {
     let debug = format!("{refusal:?}");
     debug.split(|character: char| !character.is_alphanumeric()).next().unwrap_or_default().to_owned()
@@ -326,7 +327,8 @@ pub fn access(answer: &AccessAnswer) -> String {
 }
 
 pub fn stats(stats: &StatsAnswer) -> String {
-    // The hash is left out: it says nothing to a reader, and the property tests compare it.
+    // Leave the hash out: it means nothing to someone reading a script, and the property tests
+    // already check it.
     let StatsAnswer {
         revision, compacted, clock_ms, next_deadline_ms, ttl_min_ms, keys, sessions, queues, bytes, ..
     } = stats;

@@ -9,7 +9,7 @@ use ringfence_core::Span;
 
 pub type Parsed<T> = Result<T, Box<dyn Error>>;
 
-/// The words after a line's first one.
+/// The arguments of a script line: all words after the command's name.
 #[derive(Default)]
 pub struct Words<'a> {
     pub plain: VecDeque<&'a str>,
