@@ -1,4 +1,4 @@
-//! Answers reads from one state.
+//! Answers read requests. Each answer comes from a single version of the replicated state.
 
 use ringfence_core::{
     SessionId, State,
@@ -51,7 +51,8 @@ impl Guarded for Read<'_> {
             Request::Ping | Request::Auth { .. } | Request::Sasl { .. } | Request::WhoAmI | Request::Unknown { .. } => {
                 Vec::new()
             }
-            // Writes aren't answered from a state. The service checks their commands.
+            // Writes don't take this path. The service checks permissions when it gets a write's
+            // command.
             Request::Create(_)
             | Request::Delete { .. }
             | Request::SetData { .. }
@@ -80,7 +81,7 @@ pub fn path_bytes(request: &Request) -> usize {
 /// The maximum path length at the newest feature level. No node can have a longer path.
 pub const PATH_BYTES_MAX: usize = limits::at(LEVEL_NEWEST).path_bytes_max;
 
-/// A state, as one connection may see it.
+/// The replicated state, restricted to what one connection may see.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     pub state: &'a State,
@@ -91,8 +92,8 @@ pub struct View<'a> {
 }
 
 impl View<'_> {
-    /// Answers any request but a write. The caller must already have set or removed the request's
-    /// watches.
+    /// Answers any request but a write. If the request sets or removes watches, the caller must
+    /// already have done that.
     pub fn answer(self, request: &Request) -> Answer {
         Ok(match request {
             Request::Exists { path, .. } => Response::Stat(stat(&self.readable(path)?.stat)),
@@ -139,8 +140,8 @@ impl View<'_> {
             }
             let response = self.answer(part)?;
             bytes += match (&response, part) {
-                // Charge a quota's stats node a fixed share of the limit: it has little data, but
-                // computing it visits a whole subtree.
+                // Reading a quota's stats node counts as a fixed share of the byte limit. The node
+                // has little data, but computing that data visits a whole subtree.
                 (_, Request::GetData { path, .. }) if quotas::measured_by(path).is_some() => MULTI_READ_BYTES_MAX / 64,
                 (Response::Data(Some(data), _), _) => data.len(),
                 (Response::Children(names), _) => names.iter().map(|name| size_of::<String>() + name.len()).sum(),
@@ -151,7 +152,7 @@ impl View<'_> {
         parts.iter().map(answer).collect()
     }
 
-    /// Estimates how many nodes the answer visits.
+    /// Estimates how many nodes must be visited to answer the request.
     pub fn cost(self, request: &Request) -> u64 {
         match request {
             Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. } => {
@@ -167,7 +168,7 @@ impl View<'_> {
         }
     }
 
-    /// Returns a node if its ACL lets the connection read it.
+    /// Returns the node at `path`, if the node's ACL gives this connection the read permission.
     pub fn readable(self, path: impl AsRef<[u8]>) -> Result<NodeView, i32> {
         self.permitted(path.as_ref(), permission::READ)
     }

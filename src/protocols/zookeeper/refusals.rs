@@ -1,5 +1,5 @@
-//! The limits that a request can exceed, with the client's error code and the operator's log
-//! message.
+//! The limits that a request can exceed. Each limit has an error code for the client, and a log
+//! message for the operator.
 
 use std::fmt;
 
@@ -81,7 +81,7 @@ impl fmt::Display for Limit {
 pub enum Refused {
     /// An error code that needs no further explanation.
     Code(i32),
-    /// The request exceeds a limit, which is logged for the operator.
+    /// The request exceeds a limit. The member logs this for the operator.
     Over(Limit),
 }
 
@@ -106,8 +106,8 @@ impl From<Limit> for Refused {
     }
 }
 
-/// Returns a hint that names the setting behind this error, if the error is about a limit of the
-/// service or the state.
+/// If the error reports an exceeded limit of the service or the state, returns a hint that names
+/// the setting for that limit.
 pub fn setting_of(error: &ServiceError) -> Option<&'static str> {
     match error {
         ServiceError::Full { what: "keys", .. } => Some("the setting is keys_each"),

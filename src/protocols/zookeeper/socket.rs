@@ -58,8 +58,9 @@ impl Socket {
         Pin::new(&mut self.stream).poll_flush(context).map_err(|_| Closed::ByClient)
     }
 
-    /// Sends the output, and waits for the client to close. Closing with unread input would reset
-    /// the connection, and the client could lose the last answer.
+    /// Sends the output, and waits for the client to close. If the server closed the socket while
+    /// input was still unread, TCP would reset the connection, and the client could lose the last
+    /// answer.
     pub async fn finish(mut self) {
         let finished = async {
             if poll_fn(|context| self.poll_send(context)).await.is_ok() && self.stream.shutdown().await.is_ok() {
@@ -73,7 +74,7 @@ impl Socket {
     }
 }
 
-/// Frees an empty buffer that a large message has left behind.
+/// Frees a buffer's memory if the buffer is empty and has grown to hold a large message.
 fn shrink(buffer: &mut BytesMut) {
     if buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES_FREE) {
         *buffer = BytesMut::new();

@@ -1,4 +1,5 @@
-//! Counts messages and their latency, for metrics and four-letter words.
+//! Counts messages and measures their latency, for metrics and for ZooKeeper's four-letter
+//! commands.
 
 use std::time::Duration;
 
@@ -8,13 +9,13 @@ use ringfence_service::{
 };
 use ringfence_zookeeper_wire::op;
 
-/// The counters of one connection, or the sum of several.
+/// The counters of one connection, or their sums over several connections.
 #[derive(Clone, Copy, Default)]
 pub struct Traffic {
     pub received: u64,
     pub sent: u64,
     pub queued: usize,
-    /// The last reply of a single connection. Sums don't use it.
+    /// The connection's last reply. Unused in a sum over several connections.
     pub last: LastReply,
     answered: u64,
     latency_sum: Duration,
@@ -73,7 +74,7 @@ impl Traffic {
     }
 }
 
-/// Returns an operation's label in metrics. Variants of an operation share one.
+/// Returns an operation's label in metrics. Variants of an operation share one label.
 pub fn method(op: i32) -> &'static str {
     match op {
         op::CREATE | op::CREATE2 | op::CREATE_CONTAINER | op::CREATE_TTL => "create",

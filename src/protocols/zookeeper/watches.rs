@@ -1,7 +1,7 @@
-//! The table of this member's clients and their watches, and the observer that fires them.
+//! The table of this member's clients and their watches, and the observer that fires the watches.
 //!
-//! A change costs a few lookups, however deep its path is. It touches only the clients that get an
-//! event.
+//! Handling a change to a node takes a few lookups, no matter how deep the node's path is. Only the
+//! clients that get an event are visited.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,7 +42,7 @@ impl Kind {
     pub const ALL: [Self; 4] = [Self::Data, Self::Children, Self::Persistent, Self::Recursive];
 }
 
-/// One map by path for each [`Kind`] of watch.
+/// One map for each [`Kind`] of watch. Each map is keyed by path.
 type ByPath<T> = [PathMap<T>; Kind::ALL.len()];
 
 /// The connections that watch a path.
@@ -52,8 +52,8 @@ struct Watcher {
     client: Arc<Client>,
     watches: ByPath<Option<Box<WatchPlace>>>,
     bytes: usize,
-    /// The number of the last event sent to this client. It keeps the client from getting an event
-    /// twice when several of its watches match.
+    /// The number of the last event sent to this client. This number keeps the client from getting
+    /// an event twice when several of its watches match.
     last_event: u64,
 }
 
@@ -90,7 +90,8 @@ impl Table {
         Some(watcher)
     }
 
-    /// Sets a watch, and counts it for the caller of `service`. Fails if there are too many.
+    /// Sets a watch, and counts it against the limit of the user that `service` acts for. Fails if
+    /// a limit on watches is reached.
     pub fn add(&mut self, connection: u64, kind: Kind, path: &[u8], service: &Service) -> Result<(), Refused> {
         let watcher = self.watchers.get_mut(&connection).ok_or(code::SYSTEM)?;
         if watcher.watches[kind as usize].contains_key(path) {
@@ -126,7 +127,8 @@ impl Table {
         }
     }
 
-    /// Finishes removing a watch that is no longer in `paths`.
+    /// Removes a watch from its client's record and from the counters. The caller has already
+    /// removed the watch from `paths`.
     fn release(&mut self, connection: u64, kind: Kind, path: &[u8]) {
         if let Some(watcher) = self.watchers.get_mut(&connection) {
             watcher.watches[kind as usize].remove(path);
@@ -136,12 +138,12 @@ impl Table {
         ZOOKEEPER_WATCHES.take_one();
     }
 
-    /// Fires the watches for an entry's changes.
+    /// Fires the watches that match the changes made by one log entry.
     fn fire_all(&mut self, outcome: &Outcome) {
         let nodes: BTreeMap<_, _> = outcome.nodes.iter().map(|node| ((node.revision, &node.key[..]), node)).collect();
         let open = NodeChange::default();
-        // Move the recursive watches out of the table, to borrow them while firing. That is safe,
-        // because firing never changes a recursive watch.
+        // Move the recursive watches out of the table, so that they can be borrowed while `fire`
+        // mutates the table. That is safe, because firing never changes a recursive watch.
         let recursive = std::mem::take(&mut self.paths[Kind::Recursive as usize]);
         let mut above = Ancestors::new(&recursive);
         for change in &outcome.changes {
@@ -162,8 +164,8 @@ impl Table {
     ) {
         let Some(path) = path_of(change.key()) else { return };
         let deletes = change.kind() == EventKind::Delete;
-        // The root always exists for clients, so report the creation or deletion of its key as a
-        // change of data.
+        // To clients, the root node always exists. So if the root's key is created or deleted,
+        // report a change of the node's data.
         let Some(parent) = parent_of(path).filter(|_| deletes || change.creates()) else {
             return self.fire(revision, event::DATA, path, &acls.after, above.of(path));
         };
@@ -214,7 +216,7 @@ impl Table {
         }
     }
 
-    /// Planted mistake: keeps a one-shot watch that has fired.
+    /// A bug that tests plant on purpose: keeps a one-shot watch after it has fired.
     #[cfg(madsim)]
     fn put_back(&mut self, connection: u64, watch: Kind, path: &[u8]) {
         self.paths[watch as usize].entry(path.into()).or_default().insert(connection);
@@ -231,7 +233,8 @@ impl Table {
         total
     }
 
-    /// Counts the clients with watches, the watched paths of each kind, and the watches.
+    /// Returns three counts: the clients that have watches, the watched paths (summed over the
+    /// kinds of watch), and the watches.
     pub fn counts(&self) -> (usize, usize, usize) {
         let clients = self.watchers.values().filter(|watcher| watcher.bytes > 0).count();
         let watches = self.watchers.values().flat_map(|watcher| &watcher.watches).map(PathMap::len).sum();
@@ -239,13 +242,13 @@ impl Table {
     }
 }
 
-/// The table, as an observer of the replica.
+/// Wraps the table of watches, so that it can observe the replica's changes.
 #[derive(Default)]
 pub struct Watches(pub Mutex<Table>);
 
 impl Watches {
-    /// Removes a client and its watches. It locks the table anew for each watch, because applying
-    /// entries needs the same lock.
+    /// Removes a client and its watches. The table's lock is released after each watch, because the
+    /// replica needs the same lock to apply entries.
     pub fn leave(&self, client: &Client) {
         let Some(watcher) = self.0.lock().leave(client) else { return };
         for (kind, watches) in Kind::ALL.into_iter().zip(watcher.watches) {
@@ -262,8 +265,8 @@ impl Observer for Watches {
         if table.watchers.is_empty() {
             return;
         }
-        // Close the connections of expired sessions. Closed sessions need no handling here, because
-        // only a session's own connection can close it.
+        // Close the connections of expired sessions. A session that was closed needs no handling
+        // here, because the request to close it can only come from its own connection.
         for client in outcome.expired.iter().filter_map(|id| table.sessions.get(id)) {
             client.close(Closed::SessionGone);
         }

@@ -1,4 +1,5 @@
-//! Four-letter words. Monitors parse these texts, so they keep ZooKeeper's wording.
+//! ZooKeeper's four-letter commands ("words"). Monitoring tools parse the answers, so the answers
+//! keep ZooKeeper's wording.
 
 use ringfence_core::{
     SessionKind, State,
@@ -12,11 +13,11 @@ use tokio::time::timeout;
 
 use crate::{client::Client, frontend::Frontend, limits::READ_ONLY_AFTER, traffic::LastReply};
 
-/// The ZooKeeper release that this server reports, and whose behaviour clients can expect. Some
-/// clients can't parse the line without the date.
+/// The ZooKeeper version that this server reports. Clients can expect that version's behaviour. The
+/// date is included because some clients can't parse the line without one.
 const VERSION: &str = "3.8.4-ringfence, built on 01/01/1970 00:00 UTC";
 
-/// Probes consider a member ready unless it returns this text.
+/// The answer of a member that isn't serving. Readiness probes treat any other answer as ready.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 /// Returns the answer to a four-letter word, which must be in lower case.
@@ -59,8 +60,8 @@ fn mode(frontend: &Frontend) -> &'static str {
     }
 }
 
-/// Counts the nodes that a client would find. That is at least four, since the first connection
-/// creates the tree with four nodes.
+/// Counts the nodes that a client would find. The result is at least four, because the first client
+/// to connect causes the tree to be created with four nodes.
 fn node_count(frontend: &Frontend) -> u64 {
     frontend.replica.read(&NodeCount).unwrap_or_default().max(4)
 }
@@ -77,7 +78,7 @@ fn summary(frontend: &Frontend, clients: &str) -> String {
     )
 }
 
-/// Lists the connections, if the caller's roles let it read the whole tree.
+/// Lists the connections, if the caller has permission to read the whole tree.
 fn clients(frontend: &Frontend, service: &Service, with_sessions: bool) -> String {
     let line = |client: &Client| {
         let traffic = *client.traffic.lock();

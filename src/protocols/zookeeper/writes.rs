@@ -1,4 +1,5 @@
-//! Translates writes into the core's commands, and their replies back.
+//! Translates ZooKeeper's writes into the core's commands, and the core's replies into ZooKeeper's
+//! responses.
 
 use std::cmp::Ordering;
 
@@ -32,7 +33,7 @@ pub fn system_nodes() -> [(&'static str, Acl); 3] {
     SYSTEM_PATHS.map(|path| (path, if path == CONFIG { read_only() } else { Acl::default() }))
 }
 
-/// Whether a request goes through the log.
+/// Whether a request is a write, which must go through the Raft log.
 pub fn is_write(request: &Request) -> bool {
     matches!(
         request,
@@ -46,7 +47,7 @@ pub fn is_write(request: &Request) -> bool {
     )
 }
 
-/// What is needed of a write to translate its reply later.
+/// The details of a write that are kept in order to translate its reply later.
 pub struct Form {
     ops: Ops,
     stop: Option<Stop>,
@@ -57,9 +58,11 @@ enum Ops {
     Multi(Vec<i32>),
 }
 
-/// An operation that this member refuses itself. An earlier check of roles, ACLs or versions may
-/// still fail first, and its error takes precedence. So the command is proposed anyway, and ends
-/// with an operation that always fails. That failure is then reported as this refusal.
+/// An operation that this member refuses without asking the state machine.
+///
+/// The request may also fail a check of roles, ACLs or versions, and that error must take
+/// precedence. So the member proposes the command anyway, and appends an operation that always
+/// fails. If the appended operation is the first to fail, the client gets this refusal's code.
 #[derive(Clone, Copy)]
 struct Stop {
     /// The index of the operation that always fails.
@@ -75,7 +78,7 @@ pub struct Writer<'a> {
     ids: &'a [Identity],
     limits: LevelLimits,
     container: Lifetime,
-    /// The limits that writes have exceeded, for the log.
+    /// The limits that writes have exceeded, collected so that they can be logged.
     pub exceeded: Vec<Limit>,
 }
 
@@ -180,7 +183,7 @@ impl Form {
     }
 
     /// Translates the service's reply into ZooKeeper's answer. Also returns the revision at which
-    /// the write was decided, or 0 if there is none.
+    /// the write succeeded or failed, or 0 if the reply has no revision.
     pub fn answer(&self, reply: Result<Reply, ServiceError>) -> (Revision, Answer) {
         let TreeReply { revision, results } = match reply {
             Ok(Reply::Tree(reply)) => reply,
@@ -213,7 +216,7 @@ impl Form {
     }
 }
 
-/// Returns an operation's response, and the opcode that precedes it in the reply to a multi.
+/// Returns an operation's response, and the opcode to send before that response in a multi's reply.
 fn response(op: i32, done: &Done) -> (i32, Response) {
     match op {
         op::CREATE => (op, Response::Path(text(&done.path))),

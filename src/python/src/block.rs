@@ -1,8 +1,9 @@
 //! A `with` block that another thread can interrupt.
 //!
 //! Python may deliver an asynchronous exception at the start of any Python function, before its
-//! first `try`. So `__enter__` and `__exit__` are native: they switch interruption on as their last
-//! step and off as their first, under the GIL, and the exception can't escape the block.
+//! first `try`. So `__enter__` and `__exit__` are written in Rust. The last step of `__enter__`
+//! enables interruption, and the first step of `__exit__` disables it, both under the GIL. The
+//! exception therefore can't be raised outside the block.
 
 use std::ffi::c_long;
 
@@ -22,12 +23,13 @@ struct State {
     entered: bool,
     /// The thread to interrupt, while it is inside the block.
     thread: Option<u64>,
-    /// The lock is lost. The exception may be pending, delivered, or not sent yet.
+    /// The lock is lost. The `Interrupted` exception may be pending, delivered, or not sent yet.
     interrupted: bool,
     sent: bool,
 }
 
-/// The base of a class with the methods `_enter`, `_exit` and `_leave`.
+/// The base class of an interruptible `with` block. The Python subclass defines the methods
+/// `_enter`, `_exit` and `_leave`.
 #[pyclass(frozen, subclass, module = "ringfence._native")]
 pub struct Block(Mutex<State>);
 
@@ -61,19 +63,21 @@ impl Block {
             let mut state = this.get().0.lock();
             state.thread.take().is_some() && state.interrupted
         };
-        // Running any Python code delivers an exception that is still pending.
+        // If an exception is still pending, Python raises it as soon as any Python code runs, here
+        // `_leave`.
         let pending = was_interrupted.then(|| call(&this, "_leave", None).err()).flatten();
         let suppress = match pending.filter(|pending| !pending.is_instance_of::<Interrupted>(py)) {
             Some(other) => Err(other),
             None => call(&this, "_exit", Some(error)).and_then(|suppress| suppress.extract()),
         };
-        // Ctrl-C, or the loss of an outer lock, may have interrupted `_exit` before it released the
-        // lock. So `_leave` runs after any error.
+        // Ctrl-C, or the loss of an outer lock, may have interrupted `_exit` before `_exit` could
+        // release this block's lock. So `_leave` runs after any error.
         suppress.or_else(|error| call(&this, "_leave", None).and(Err(error)))
     }
 
-    /// Records that the lock is lost. Returns the thread inside the block, if it hasn't been
-    /// interrupted yet. A block that hasn't been entered is interrupted on entry.
+    /// Records that the lock is lost. Returns the id of the thread that is inside the block, unless
+    /// that thread was already interrupted. A block that hasn't been entered is interrupted on
+    /// entry.
     fn _doom(&self) -> Option<u64> {
         let mut state = self.0.lock();
         state.interrupted = true;
@@ -113,10 +117,11 @@ unsafe extern "C-unwind" {
     fn PyObject_CallObject(callable: *mut ffi::PyObject, arguments: *mut ffi::PyObject) -> *mut ffi::PyObject;
 }
 
-/// Calls a method that may release the GIL.
+/// Calls a Python method that may release the GIL.
 ///
-/// Before 3.14, Python ends daemon threads at its exit with `pthread_exit`. That aborts the process
-/// if it unwinds into PyO3's panic handler. So such a thread stops here, as it does in 3.14.
+/// When Python before 3.14 exits, it ends daemon threads with `pthread_exit`, which unwinds their
+/// stacks. If the unwinding reaches PyO3's panic handler, the process aborts. So this function
+/// parks such a thread forever, as Python 3.14 itself does.
 fn call<'py>(this: &Bound<'py, Block>, name: &str, argument: Option<Py<PyAny>>) -> PyResult<Bound<'py, PyAny>> {
     struct ParkOnUnwind;
 

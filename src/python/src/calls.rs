@@ -1,4 +1,4 @@
-//! Starts calls, and tells Python through a socket which of them have finished.
+//! Starts calls, and uses a socket to notify Python when calls have finished.
 
 use std::{
     io::Write as _,
@@ -40,7 +40,7 @@ pub struct Call(Mutex<Option<bindings::Call>>);
 
 #[pymethods]
 impl Call {
-    /// Takes the outcome, or returns `None` while there is none.
+    /// Takes the call's outcome. Returns `None` if no outcome is available.
     fn take<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
         let outcome = self.0.lock().as_ref().and_then(bindings::Call::take);
         to_python(py, outcome.into())
@@ -68,8 +68,8 @@ impl Mailbox {
     fn post(&self, number: u64) {
         if let Some((numbers, socket)) = self.0.get() {
             numbers.lock().push(number);
-            // Errors are harmless: a full socket already wakes the reader, and a closed one has no
-            // reader.
+            // Write errors are harmless. If the socket is full, the bytes in it will wake the
+            // reader. If the socket is closed, there is no reader to wake.
             let _ = (&*socket).write(&[0]);
         }
     }

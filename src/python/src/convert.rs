@@ -1,7 +1,8 @@
 //! Converts between Python's objects and the engine's values.
 //!
-//! Python may run a signal handler inside `str()` or any other method. So this file propagates the
-//! errors of such calls: an error may be the handler's exception, such as `KeyboardInterrupt`.
+//! Python may run a signal handler inside `str()` or any other method. An error from such a call
+//! may therefore be the handler's exception, such as `KeyboardInterrupt`, so this file always
+//! propagates these errors.
 
 use pyo3::{
     IntoPyObjectExt as _,
@@ -59,12 +60,12 @@ pub fn from_python(object: &Bound<'_, PyAny>, depth: usize) -> PyResult<Value> {
     })
 }
 
-/// Converts numbers, their look-alikes such as NumPy's, and `timedelta`.
+/// Converts Python's numbers, number-like objects such as NumPy's scalars, and `timedelta`.
 fn number(object: &Bound<'_, PyAny>) -> PyResult<Option<Value>> {
     let exact = |number: &Bound<'_, PyAny>| -> PyResult<Option<Value>> {
         if number.is_instance_of::<PyInt>() {
-            // Extracting a `u64` fails only if the integer is out of range. It then becomes a
-            // float.
+            // Extracting a `u64` fails only if the integer is out of range. Such an integer is
+            // converted to a float.
             return Ok(Some(number.extract().map(Value::Integer).or_else(|_| number.extract().map(Value::Float))?));
         }
         Ok(number.cast::<PyFloat>().ok().map(|number| Value::Float(number.value())))

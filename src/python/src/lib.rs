@@ -1,7 +1,8 @@
 //! `ringfence._native`: connects Python to the engine of `ringfence-bindings`.
 //!
-//! A finished call writes one byte to a socket pair, and Python waits at the other end. So the GIL
-//! is free during waits, Ctrl-C ends them, and asyncio and gevent need nothing special.
+//! A finished call writes one byte to a socket pair, and Python waits at the other end. Because
+//! Python only waits on a socket, the GIL is free meanwhile, Ctrl-C can interrupt the wait, and
+//! asyncio and gevent need no special support.
 
 mod block;
 mod calls;
@@ -9,7 +10,7 @@ mod convert;
 
 use pyo3::prelude::*;
 
-// The module declares that it needs the GIL, because `Block` relies on it.
+// The module declares that it needs the GIL, because `Block` relies on the GIL.
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<block::Block>()?;

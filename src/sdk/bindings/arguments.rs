@@ -9,11 +9,11 @@ use crate::{
     value::{Handle, Value},
 };
 
-/// The longest TTL that the cluster accepts. Longer durations, including infinity, are capped to
-/// it.
+/// The longest TTL that the cluster accepts, in seconds. Longer durations, including infinity, are
+/// reduced to this value.
 const SECONDS_MAX: f64 = 9e9;
 
-/// The unit in which a language gives times.
+/// The unit in which the calling language expresses durations.
 #[derive(Clone, Copy)]
 pub enum TimeUnit {
     Seconds,
@@ -43,7 +43,7 @@ impl Arguments {
         }
     }
 
-    /// Refuses arguments that the operation hasn't taken, such as a misspelt option.
+    /// Fails if any argument is left that the operation didn't consume, such as a misspelt option.
     pub fn finish(self) -> Result<()> {
         match self.fields.iter().find(|(_, value)| !matches!(value, Value::Null)) {
             Some((name, _)) => Err(Failure::wrong_type(format!("this call has no option `{name}`"))),
@@ -51,7 +51,7 @@ impl Arguments {
         }
     }
 
-    /// Takes an argument with `take`, if it is present.
+    /// If the argument is present, extracts it by calling `take`.
     pub fn optional<T>(&mut self, name: &str, take: fn(&mut Self, &str) -> Result<T>) -> Result<Option<T>> {
         let is_present = self.fields.iter().any(|(known, value)| known == name && !matches!(value, Value::Null));
         is_present.then(|| take(self, name)).transpose()
@@ -91,7 +91,7 @@ impl Arguments {
         if bytes.is_empty() { Err(Failure::invalid(format!("`{name}` must not be empty"))) } else { Ok(bytes) }
     }
 
-    /// Takes a list of names, which may be absent.
+    /// Takes a list of names. The argument is optional.
     pub fn names(&mut self, name: &str) -> Result<Vec<Bytes>> {
         let one = |item| match item {
             Value::Bytes(bytes) => Ok(bytes),

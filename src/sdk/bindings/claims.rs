@@ -1,4 +1,5 @@
-//! Opens sessions, and waits for locks, for leadership, and for the caller's turn in a `once`.
+//! Opens sessions, and runs the calls that wait: for a lock, for leadership, or for the caller's
+//! turn to run a `once` job.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +19,7 @@ use crate::{
 /// Pause before a candidate tries again, so that quick failures don't make it spin.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
 
-/// The arguments that locks, sets, elections and runs have in common.
+/// The arguments that are common to locks, sets of locks, elections and `once` jobs.
 struct Request {
     connection: Arc<Connection>,
     /// The session that the caller supplied. `None` if the lock opens a session of its own.
@@ -49,7 +50,7 @@ impl Request {
         Ok(Self { connection, parent: None, lock: lock.owner(owner) })
     }
 
-    /// Waits for the grant, unless the client or the session ends first.
+    /// Waits until the lock is granted. Fails if the client is closed or the session ends first.
     async fn hold(self, timeout: Option<Duration>) -> Result<Value> {
         let Self { connection, parent, lock } = self;
         let granted = async {
@@ -146,8 +147,9 @@ fn is_interruption(error: &Error) -> bool {
     matches!(error, Error::NotHeld { .. } | Error::SessionLost { .. } | Error::Unknown { .. })
 }
 
-/// Checks whether the run has already succeeded. Returns false during an outage: the wait for the
-/// lock, which follows, either outlasts the outage or reports it.
+/// Checks whether the `once` job has already succeeded. Returns false during an outage. The caller
+/// then waits for the lock, and that wait either outlasts the outage or fails with the outage's
+/// error.
 async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
     let finished = match timeout {
         Some(Duration::ZERO) => return Ok(once.finished().await?.is_some()),
@@ -160,7 +162,7 @@ async fn has_succeeded(once: &Once, timeout: Option<Duration>) -> Result<bool> {
     }
 }
 
-/// Waits for the caller's turn. Returns null if the run has already succeeded.
+/// Waits for the caller's turn to run a `once` job. Returns null if the job has already succeeded.
 pub async fn once(mut arguments: Arguments) -> Result<Value> {
     let (name, Request { connection, lock, .. }) = Request::named(&mut arguments)?;
     let timeout = arguments.optional("timeout", Arguments::duration)?;
@@ -171,8 +173,8 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
     arguments.finish()?;
     let turn = connection.while_open(async {
         let began = Instant::now();
-        // Check before locking. Callers that come after the success then don't queue for the lock,
-        // where they could time out behind each other.
+        // Check before locking, so that callers that arrive after the job has succeeded don't queue
+        // for the lock. In that queue they could time out while waiting for each other.
         if has_succeeded(&once, timeout).await? {
             return Ok(None);
         }

@@ -25,7 +25,8 @@ use crate::{
 };
 
 pub struct Connection {
-    /// `None` once it is closed. Dropping the sender lets [`Connections`] forget the client.
+    /// `None` once the client is closed. Dropping the sender lets [`Connections`] forget the
+    /// client.
     client: Mutex<Option<(Client, oneshot::Sender<()>)>>,
     /// Ends when the client is closed or the program exits.
     pub scope: Arc<Scope>,
@@ -36,7 +37,7 @@ impl Connection {
         self.client.lock().as_ref().map(|(client, _)| client.clone()).ok_or_else(Failure::closed)
     }
 
-    /// Runs a wait that ends early if the client is closed or the program exits.
+    /// Awaits `wait`, but stops early if the client is closed or the program exits.
     pub async fn while_open<T>(&self, wait: impl Future<Output = Result<T>>) -> Result<T> {
         self.client()?;
         let mut ending = self.scope.join();
@@ -48,8 +49,8 @@ impl Connection {
     }
 }
 
-/// The clients of one engine. Each is listed until it has withdrawn its claims, so that the
-/// program's exit can wait for the withdrawal.
+/// The clients of one engine. A client stays in the list until it has withdrawn its claims, so that
+/// an exiting program can wait for the withdrawal.
 #[derive(Default)]
 pub struct Connections {
     last_number: AtomicU64,
@@ -59,8 +60,8 @@ pub struct Connections {
 type Known = (Client, Arc<Scope>);
 
 impl Connections {
-    /// Creates a client. Returns its handle, and the settings that another process needs to reach
-    /// the same cluster.
+    /// Creates a client. Returns the client's handle, and the settings that another process needs
+    /// to reach the same cluster.
     pub fn open(&self, mut arguments: Arguments) -> Result<Value> {
         let given = Settings {
             endpoints: arguments.optional("endpoints", members)?,
@@ -122,8 +123,8 @@ pub async fn close(mut arguments: Arguments) -> Result<Value> {
     Ok(Value::Null)
 }
 
-/// Turns the error of a closed client into null, so that a loop over leadership terms or changes
-/// ends without an exception.
+/// Turns the "client is closed" error into null. A program's loop over leadership terms or over
+/// changes then ends without an exception.
 pub fn null_if_closed(failure: Failure) -> Result<Value> {
     if failure.code == Failure::closed().code { Ok(Value::Null) } else { Err(failure) }
 }
@@ -153,8 +154,8 @@ fn members(arguments: &mut Arguments, name: &str) -> Result<Endpoints> {
 
 fn file(arguments: &mut Arguments, name: &str) -> Result<PathBuf> {
     let typed = arguments.text(name)?;
-    // Error messages quote the path. Refuse PEM text first, so that a private key never appears in
-    // one.
+    // Refuse PEM text that was passed in place of a path. Later error messages quote the path, and
+    // would otherwise reveal a private key.
     if typed.contains("-----BEGIN") {
         return Err(Failure::invalid(format!("`{name}` takes the path of a file, not its contents")));
     }

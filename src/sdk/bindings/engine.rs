@@ -1,4 +1,4 @@
-//! Runs calls on a thread of its own.
+//! The engine, which runs all calls on one background thread.
 
 use std::{
     any::Any,
@@ -23,7 +23,8 @@ use crate::{
     value::{Handle, Value},
 };
 
-/// The runtime of one Python process, or of one thread of Node. Dropping it releases its locks.
+/// The runtime that serves one Python process or one Node thread. Dropping the engine releases the
+/// locks that its clients hold.
 pub struct Engine(PerProcess<Running>);
 
 struct Running {
@@ -52,8 +53,8 @@ impl Engine {
         Ok(Self(PerProcess::new(running)))
     }
 
-    /// Starts an operation. The engine's thread calls `wake` once the returned call holds the
-    /// outcome.
+    /// Starts an operation. The engine's thread stores the outcome in the returned `Call`, and then
+    /// calls `wake`.
     pub fn start(&self, operation: String, arguments: Value, wake: impl FnOnce() + Send + 'static) -> Call {
         let (sender, outcome) = oneshot::channel();
         let task = self.spawn(operation, arguments, move |outcome| {
@@ -64,7 +65,7 @@ impl Engine {
         Call(PerProcess::new(Pending { task, outcome: outcome.into() }))
     }
 
-    /// Runs a short operation, and blocks until it has the outcome.
+    /// Runs a short operation, and blocks the calling thread until the operation has finished.
     pub fn run(&self, operation: String, arguments: Value) -> Value {
         // Use std's channel. Tokio's channels panic after a thread's thread-locals are destroyed,
         // as in uWSGI's exit handlers.
@@ -95,7 +96,7 @@ fn panicked(panic: Box<dyn Any + Send>) -> Result<Value> {
     Err(Failure::internal(message.unwrap_or("a panic")))
 }
 
-/// An operation in flight. Dropping it cancels the operation and discards its outcome.
+/// An operation in flight. Dropping the `Call` cancels the operation and discards the outcome.
 pub struct Call(PerProcess<Pending>);
 
 struct Pending {
@@ -119,13 +120,15 @@ impl Drop for Pending {
     }
 }
 
-/// Checks a lock or session against the local clock. The outcome is an error unless it is held.
+/// Checks by the local clock that a lock or session is still held. If it isn't, the outcome is an
+/// error.
 pub fn check(handle: &Handle) -> Value {
     handle.require::<Hold>().and_then(|hold| hold.check()).map(|()| Value::Null).into()
 }
 
-/// Reports whether the program is working under a lock or session; `None` means unknown. Closing
-/// the client or exiting releases the lock only after that work has ended.
+/// Records whether the program is doing work that the lock or session protects; `None` means
+/// unknown. When the client closes or the program exits, the lock is released only after that work
+/// has ended.
 pub fn set_working(handle: &Handle, is_working: Option<bool>) {
     if let Ok(hold) = handle.require::<Hold>() {
         hold.set_work(match is_working {
@@ -136,8 +139,8 @@ pub fn set_working(handle: &Handle, is_working: Option<bool>) {
     }
 }
 
-/// Starts releasing a lock or session. Unlike an operation, this can't be cancelled. `succeeded`
-/// marks a run of `once` as done. Does nothing in a forked child.
+/// Starts releasing a lock or session. Unlike an operation, the release can't be cancelled. For the
+/// lock of a `once` job, `succeeded` marks the job as done. Does nothing in a forked child.
 pub fn end(handle: &Handle, succeeded: bool) {
     if let Ok(hold) = handle.require::<Hold>() {
         hold.release(succeeded);

@@ -1,4 +1,5 @@
-//! Errors, each with the name of the exception class that the packages raise for it.
+//! The engine's errors. Each error names the exception class that the Python and Node packages
+//! raise for it.
 
 use std::collections::BTreeMap;
 

@@ -12,16 +12,19 @@ use crate::{
     value::Value,
 };
 
-/// A savepoint ends with its transaction. If releasing it succeeds just before `COMMIT`, the
-/// transaction that checked the token is still open.
+/// Sets a savepoint, which exists only until its transaction ends. The package releases the
+/// savepoint just before `COMMIT`. If the release succeeds, the transaction that checked the token
+/// is still open.
 const MARK: &str = "SAVEPOINT ringfence_fenced";
 const VERIFY: &str = "RELEASE SAVEPOINT ringfence_fenced";
 
-/// PostgreSQL's SQLSTATEs and MySQL's numbers for a missing routine or table.
+/// The error codes for a missing routine or table: PostgreSQL's SQLSTATEs, and MySQL's error
+/// numbers.
 const MISSING: &[&str] = &["42883", "42P01", "1305", "1146"];
 /// The error codes for a missing savepoint or transaction.
 const NO_SAVEPOINT: &[&str] = &["3B001", "25P01", "1305"];
-/// The error codes for a statement that can't run inside a transaction, or inside a failed one.
+/// The error codes for a statement that isn't allowed inside a transaction, or that runs inside a
+/// failed transaction.
 const IN_TRANSACTION: &[&str] = &["25001", "25P02", "1568"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -58,7 +61,7 @@ impl Database {
     }
 }
 
-/// Returns the statements that follow `BEGIN`, and the one that precedes `COMMIT`.
+/// Returns the statements to run after `BEGIN`, and the statement to run just before `COMMIT`.
 pub fn statements(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
     let database = Database::take(&mut arguments)?;
@@ -68,8 +71,9 @@ pub fn statements(mut arguments: Arguments) -> Result<Value> {
         return Err(Failure::invalid(format!("a fenced transaction needs an exclusive lock or an election: {why}")));
     }
     hold.check()?;
-    // Check the names in sorted order. A former holder may still have rows locked, and a common
-    // order keeps it from deadlocking with its successor.
+    // Check the lock names in sorted order. A former holder's transaction may still have rows
+    // locked. If all holders lock the rows in the same order, the former and the new holder can't
+    // deadlock.
     claims.sort_by(|one, other| one.name.cmp(&other.name));
     let mut checks = Vec::new();
     if database == Database::Postgres {
@@ -85,10 +89,10 @@ pub fn statements(mut arguments: Arguments) -> Result<Value> {
     ]))
 }
 
-/// Translates a database error in `step` into one of our errors, and fails with it. Returns null if
-/// the package should raise the driver's own error.
+/// Translates the database error that occurred in `step` into a Ringfence error, and fails with
+/// that error. Returns null instead if the package should raise the driver's original error.
 ///
-/// `codes` holds the error's SQLSTATEs and numbers, separated by spaces.
+/// `codes` holds the database error's SQLSTATEs and numbers, separated by spaces.
 pub fn explain(mut arguments: Arguments) -> Result<Value> {
     let database = Database::take(&mut arguments)?.name();
     let (step, codes, message) = (arguments.text("step")?, arguments.text("codes")?, arguments.text("message")?);

@@ -1,4 +1,5 @@
-//! A lock or a session while it is held, as the package sees it. A [`Keeper`] owns it.
+//! A *hold*: the package's handle to a lock or session that it holds. A [`Keeper`] task owns the
+//! lock or session itself.
 
 use std::{future::pending, sync::Arc};
 
@@ -15,13 +16,14 @@ use crate::{
     value::{Handle, Value},
 };
 
-/// The package's handle to a held lock or session. Dropping it releases the lock or session, unless
-/// work may still be running.
+/// The package's handle to a held lock or session. Dropping the handle releases the lock or
+/// session, unless work may still be running.
 pub struct Hold {
     pub connection: Arc<Connection>,
     /// `None` once the hold has ended, because a `Session` would keep its client's sockets open.
     session: Arc<Mutex<Option<Session>>>,
-    /// If this is a session: the scope that ends the locks which were taken under it.
+    /// Used only if this hold is a session. Ending the scope ends the locks that were taken under
+    /// the session.
     scope: Arc<Scope>,
     /// The lock's claims. Empty if this is a session.
     pub claims: Vec<Claim>,
@@ -75,15 +77,16 @@ impl Hold {
         session.ok_or_else(|| self.lose(SESSION_ENDED))
     }
 
-    /// Records the state of the protected work. Does nothing after a release, because no later call
-    /// would report that the work has ended.
+    /// Records the state of the protected work. Does nothing once the package has released the
+    /// hold, because the package would then never report the work's end.
     pub fn set_work(&self, work: Work) {
         if !*self.state.is_given_up.borrow() {
             self.state.work.send_replace(work);
         }
     }
 
-    /// Resolves the handle of a client or of a hold. Fails if the hold has ended.
+    /// Resolves a handle that refers to either a client or a hold. Returns the client's connection,
+    /// and the hold if there is one. Fails if the hold has ended.
     pub fn or_connection(handle: &Handle) -> Result<(Arc<Connection>, Option<Arc<Self>>)> {
         match handle.to::<Self>()? {
             Some(hold) => hold.check().map(|()| (hold.connection.clone(), Some(hold))),
@@ -91,8 +94,8 @@ impl Hold {
         }
     }
 
-    /// Fails unless the lock or session is still held. Checks the lease against the clock, because
-    /// after a pause of the process the keeper task may not have noticed the expiry yet.
+    /// Fails unless the lock or session is still held. Also compares the lease with the clock: if
+    /// the process was paused, the keeper task may not have noticed the expiry yet.
     pub fn check(&self) -> Result<()> {
         let end = *self.state.end.borrow();
         match end {
@@ -102,7 +105,8 @@ impl Hold {
         }
     }
 
-    /// Records a loss that a call noticed before the keeper task did, and returns its error.
+    /// Records that the lock or session is lost, when a call notices this before the keeper task
+    /// does. Returns the error for the loss.
     pub fn lose(&self, cause: &'static str) -> Failure {
         self.state.failure(self.state.end(End::Lost(cause)))
     }
@@ -154,7 +158,8 @@ impl Drop for Hold {
     }
 }
 
-/// Waits for the end: succeeds for a release, fails for a loss. Keeps the hold alive meanwhile.
+/// Waits until the hold ends. Succeeds if the hold was released, and fails if it was lost. The hold
+/// isn't dropped while this call waits.
 pub async fn ended(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
     match hold.state.ended().await {
@@ -163,14 +168,14 @@ pub async fn ended(mut arguments: Arguments) -> Result<Value> {
     }
 }
 
-/// Waits until a release is complete. Fails if the hold was lost before.
+/// Waits until the hold's release is complete. Fails if the hold was lost before the release.
 pub async fn released(mut arguments: Arguments) -> Result<Value> {
     let mut released = arguments.target()?.require::<Hold>()?.released.clone();
     let result = released.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
     result.ok_or_else(|| Failure::internal("the task of a lock has stopped"))?.map(|()| Value::Null)
 }
 
-/// Sleeps for `duration`, or without end. Fails as soon as the hold ends.
+/// Sleeps for `duration`, or forever if that argument is absent. Fails as soon as the hold ends.
 pub async fn sleep(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
     let held = hold.guard(pending());

@@ -1,4 +1,4 @@
-//! Lists the holders of any lock, and releases their claims by force for the test kit.
+//! Lists the holders of any lock. For the test kit, it also releases their claims by force.
 
 use ringfence_client::{Claim, Error, LockMode};
 
@@ -21,12 +21,13 @@ fn describe(claim: Claim) -> Value {
     ])
 }
 
-/// Releases all owners by force, or only the one with `token`. Returns their tokens.
+/// Releases the claims of all owners by force, or only the claim with `token`. Returns the tokens
+/// of the released claims.
 pub async fn revoke(mut arguments: Arguments) -> Result<Value> {
     let locks = arguments.target()?.require::<Connection>()?.client()?.locks();
     let (name, token) = (arguments.nonempty("name")?, arguments.optional("token", Arguments::integer)?);
-    // Run in a task of its own: losing the lock may interrupt the caller and cancel this call, but
-    // the releases must finish.
+    // Run the releases in a separate task, so that they always finish. The caller may itself hold
+    // the lock, and losing the lock may interrupt the caller and cancel this call.
     let revoked = tokio::spawn(async move {
         let mut tokens: Vec<_> = locks.describe(&name, 0).await?.owners.iter().map(|claim| claim.token).collect();
         tokens.retain(|owner| token.is_none_or(|token| token == *owner));

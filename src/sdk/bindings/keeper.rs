@@ -1,7 +1,8 @@
 //! The task that owns a lock or a session, so that a loss is noticed at once.
 //!
-//! If the hold ends while its lease is still valid, the task first reports the loss, and releases
-//! the lock only after the [`Work`] has ended.
+//! A hold can end while its lease is still valid, for example when the client is closed. The task
+//! then reports the loss to the program at once, but releases the lock only after the [`Work`] has
+//! ended.
 
 use std::{future::pending, pin::pin, sync::Arc, time::Duration};
 
@@ -24,14 +25,15 @@ const YIELDED: &str = "it yields to a candidate with a higher priority";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
-/// The pause before a leader retries a refused wait for its successor. Members may refuse it during
-/// an upgrade.
+/// How long a leader pauses after a member has refused its request to wait for a successor. Members
+/// may refuse that request during an upgrade.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
 
 /// The state of the work that a hold protects, as the package reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// No work is running, so closing the client or exiting releases at once.
+    /// No work is running, so the lock is released as soon as the client closes or the program
+    /// exits.
     Idle,
     /// Work is running, and the package will report when it ends.
     Running,
@@ -48,10 +50,11 @@ pub enum Owned {
 /// The extra duty that the keeper task has for a lock.
 pub enum Purpose {
     Plain,
-    /// The lock guards a run of `once`: record its success before the release.
+    /// The lock guards a `once` job. The keeper records the job's success before it releases the
+    /// lock.
     Run(OnceRun),
-    /// The lock is a leadership: yield once a candidate with a higher priority has waited this
-    /// long.
+    /// The lock makes its holder an election's leader. The keeper gives up leadership once a
+    /// candidate with a higher priority has waited this long.
     YieldsAfter(Duration),
 }
 
@@ -61,8 +64,8 @@ pub enum End {
     Lost(&'static str),
 }
 
-/// The state that a hold shares with its keeper task. Only the first cause of the hold's end is
-/// kept.
+/// The state that a hold shares with its keeper task. If the hold ends for several reasons, only
+/// the first is recorded.
 #[derive(Clone)]
 pub struct State {
     pub end: watch::Sender<Option<End>>,
@@ -107,8 +110,8 @@ pub struct Keeper {
     pub state: State,
     pub session: Arc<Mutex<Option<Session>>>,
     pub scope: Arc<Scope>,
-    /// The scopes of the hold's client and session, each with the cause to report when that scope
-    /// ends.
+    /// One receiver for the client's scope, and one for the parent session's scope if there is one.
+    /// Each is paired with the cause to report when that scope ends.
     pub endings: Vec<(Ending, &'static str)>,
     pub report: watch::Sender<Option<Result<()>>>,
 }
@@ -145,8 +148,8 @@ impl Keeper {
         }
         let result = match owned {
             Owned::Lock(guard, Purpose::Run(run)) if matches!(end, End::Released { succeeded: true }) => {
-                // The run has succeeded once `finish` has recorded it, so a failed release is
-                // ignored.
+                // The job counts as successful once `finish` has recorded it, so an error from the
+                // release is ignored.
                 let finished = run.finish().await;
                 let _ = Owned::Lock(guard, Purpose::Plain).release().await;
                 finished
@@ -160,9 +163,9 @@ impl Keeper {
         }));
     }
 
-    /// Waits until the program releases the hold, or its client or session ends. Waiting for the
-    /// [`Work`] isn't enough, because Node reports it only when a client closes or the program
-    /// exits.
+    /// Waits until the program releases the hold, or until the hold's client or session ends.
+    /// Waiting for the [`Work`] to end isn't enough, because the Node package reports the work's
+    /// state only when a client closes or the program exits.
     async fn until_given_up(&mut self, owned: &Owned) {
         let mut is_given_up = self.state.is_given_up.subscribe();
         tokio::select! {
@@ -173,8 +176,8 @@ impl Keeper {
         }
     }
 
-    /// Keeps the lease alive until the work has stopped. For a session, this includes the work
-    /// under its locks.
+    /// Keeps the lease alive until the work has stopped. If the hold is a session, this also waits
+    /// for the work that the session's locks protect.
     async fn outlast_work(&mut self, owned: &Owned) {
         let (state, locks) = (self.state.clone(), self.scope.end());
         let mut stopped = pin!(async {
@@ -187,8 +190,9 @@ impl Keeper {
         if timeout(STOP_TIME_MAX, &mut stopped).await.is_ok() {
             return;
         }
-        // Stop holding up the client's `close`, whose caller may be the very work that this task
-        // waits for. A session still waits for its locks.
+        // Leave the client's scope, so that the client's `close` stops waiting for this task. The
+        // caller of `close` may be the very work that this task is waiting for. A parent session
+        // still waits for this lock.
         self.endings.remove(0);
         let end = self.state.ended().await;
         if matches!(owned, Owned::Session(_)) {
@@ -225,8 +229,8 @@ impl Owned {
         }
     }
 
-    /// Waits until a leader should yield to a candidate with a higher priority. Never returns for
-    /// other holds.
+    /// Waits until a leader should yield to a candidate with a higher priority. Never returns
+    /// unless the hold's purpose is `YieldsAfter`.
     async fn outranked(&self) {
         let Self::Lock(guard, Purpose::YieldsAfter(after)) = self else { return pending().await };
         let mut has_warned = false;
@@ -239,8 +243,9 @@ impl Owned {
         }
     }
 
-    /// Releases the lock or closes the session. Fails only if it was already lost. An unreachable
-    /// cluster causes only a warning, because the work finished under a valid lease.
+    /// Releases the lock or closes the session. Fails only if the lock or session was already lost.
+    /// If the cluster is unreachable, this only logs a warning, because the work finished while the
+    /// lease was valid.
     async fn release(self) -> ringfence_client::Result<()> {
         let remaining = self.session().remaining();
         if remaining.is_zero() {

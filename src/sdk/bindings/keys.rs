@@ -1,4 +1,5 @@
-//! Reads and writes keys: plainly, through a session, or fenced by a lock.
+//! Reads and writes keys. A call goes directly through a client, through a session, or through a
+//! lock, which fences the writes.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,7 +18,8 @@ use crate::{
 /// The deadline of calls under a lock or session. It is practically infinite, so they retry during
 /// an outage until the lease ends.
 const HELD_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Maximum number of retries of a prefix's deletion, if new claims keep appearing in the prefix.
+/// How often the deletion of a prefix is retried at most, if new claims keep appearing under the
+/// prefix.
 const SWEEPS_MAX: u32 = 50;
 /// Maximum deletions per transaction. The cluster accepts 128 operations, and the fence counts as
 /// one.
@@ -56,8 +58,8 @@ impl Keys {
         Ok(entries)
     }
 
-    /// Returns the operations of each step. With `sweeps`, a prefix's deletion is split into ranges
-    /// that skip the claims.
+    /// Returns the operations for each step. If `sweeps` is true, the deletion of a prefix is split
+    /// into range deletions that skip the claims.
     async fn expand(&self, steps: &[Step], sweeps: bool) -> Result<Vec<Vec<Op>>> {
         let mut all = Vec::new();
         for step in steps {
@@ -95,15 +97,15 @@ impl Keys {
         }
     }
 
-    /// Reads keys. Under a lock or session, it checks the lease after the response, which proves
-    /// that the read happened while the lease was valid.
+    /// Reads keys. Under a lock or session, the lease is checked after the response arrives. If the
+    /// lease is still valid then, it was also valid during the read.
     async fn read(&self, options: GetOptions) -> Result<RangeResult> {
         let Some(hold) = &self.hold else { return Ok(self.kv.get_with(options).await?) };
         let range = Box::pin(hold.guard(self.kv.get_with(options))).await?;
         hold.check().map(|()| range)
     }
 
-    /// Runs one write. Under a lock, it wraps the write in a transaction that checks the fencing
+    /// Runs one write. Under a lock, the write is wrapped in a transaction that checks the fencing
     /// token.
     async fn write(&self, op: Op) -> Result<OpResult> {
         let Some(hold) = &self.hold else { return Ok(self.unfenced(op).await?) };

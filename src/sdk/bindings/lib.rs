@@ -1,19 +1,22 @@
-//! The part of the packages for Python and Node that doesn't depend on the language.
+//! The language-independent code that the Python and Node packages share.
 //!
 //! A package converts its arguments to a [`Value`] and starts a named operation on an [`Engine`].
-//! The engine checks the arguments, runs the Rust client on its own thread, stores the outcome in
-//! the [`Call`], and wakes the package. Clients, locks, sessions and watches cross as [`Handle`]s.
+//! The engine checks the arguments, runs the Rust client on the engine's thread, stores the outcome
+//! in the [`Call`], and wakes the package. Clients, locks, sessions and watches are passed between
+//! the package and the engine as [`Handle`]s.
 //!
 //! # Invariants
 //!
 //! - No Rust thread enters the interpreter.
 //! - All of the client's work runs on the engine's thread. Random number generators keep their
-//!   state per thread, and `fork()` copies the caller's.
+//!   state per thread, and `fork()` copies the calling thread, so a child would repeat any numbers
+//!   that its parent draws there.
 //! - A forked child neither uses nor drops its parent's objects: see [`PerProcess`].
-//! - Dropping a call cancels it, and dropping the last handle of a lock releases it. So a lock that
-//!   is granted just as its caller gives up doesn't stay held.
-//! - A close, an exit, a hand-over or a hold limit reports the loss first, and releases a lock only
-//!   after its work has ended. So does the loss of one lock of a set.
+//! - Dropping a call cancels the call, and dropping a lock's last handle releases the lock. So a
+//!   lock that is granted just as its caller gives up doesn't stay held.
+//! - When the engine itself gives up a lock, it first reports the loss, and releases the lock only
+//!   after the protected work has ended. This happens when the client closes, the program exits, a
+//!   leader yields, a lock reaches its maximum hold time, or another lock of the same set is lost.
 //! - A panic fails one call, never the process.
 //!
 //! # Files, in reading order
@@ -22,12 +25,12 @@
 //! |---|---|
 //! | `engine` | runs and cancels calls |
 //! | `operations` | lists the operations |
-//! | `value`, `arguments`, `failure` | the data that crosses, its checks, and errors |
-//! | `connection`, `claims`, `scope` | a client; waiting for a lock; closing |
-//! | `hold`, `keeper`, `fence` | a held lock; the task that releases it; fenced SQL |
-//! | `keys`, `transaction`, `sweep` | reads and fenced writes; deleting around claims |
-//! | `streams`, `view`, `holders` | watches and observers; a live copy of a prefix; others' locks |
-//! | `process`, `log` | `fork()`; the client's warnings |
+//! | `value`, `arguments`, `failure` | define values, check arguments, and define errors |
+//! | `connection`, `claims`, `scope` | create and close clients, and wait for locks |
+//! | `hold`, `keeper`, `fence` | represent a held lock, release it, and build fenced SQL |
+//! | `keys`, `transaction`, `sweep` | read and write keys; deletions skip claims |
+//! | `streams`, `view`, `holders` | follow changes, mirror a prefix, and list a lock's holders |
+//! | `process`, `log` | guard against `fork()`, and forward the client's warnings |
 
 mod arguments;
 mod claims;

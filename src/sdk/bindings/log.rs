@@ -25,7 +25,7 @@ pub fn channel() -> (Forwarder, Log) {
 }
 
 impl Forwarder {
-    /// Forwards the events of the calling thread from now on.
+    /// From now on, forwards the `tracing` events that the calling thread emits.
     pub fn install(self) {
         MESSAGES.set(Some(self.0));
         if !tracing::dispatcher::has_been_set() {
@@ -42,7 +42,7 @@ impl Log {
 }
 
 /// A subscriber that forwards warnings and errors, and ignores spans. Unlike `tracing-subscriber`,
-/// it has no locks that a `fork()` could copy while they are held.
+/// this subscriber has no mutex that `fork()` could copy in a locked state.
 struct Warnings;
 
 impl Subscriber for Warnings {

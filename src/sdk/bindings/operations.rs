@@ -23,7 +23,7 @@ pub struct Context {
 }
 
 /// Starts the operation with this name. Each future is boxed separately, so that a `get` doesn't
-/// allocate as much as the largest operation.
+/// allocate as much memory as the largest operation's future needs.
 pub fn start(context: Arc<Context>, operation: &str, arguments: Arguments) -> BoxFuture<'static, Result<Value>> {
     match operation {
         "connect" => async move { context.connections.open(arguments) }.boxed(),

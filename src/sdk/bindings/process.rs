@@ -1,7 +1,8 @@
-//! Keeps a forked child away from its parent's objects.
+//! Prevents a forked child process from using or dropping its parent's objects.
 
-/// A value that only the process that made it may use or drop. In a forked child, a drop could wait
-/// for a mutex whose owner doesn't exist there, or wake the parent's runtime.
+/// A value that may be used or dropped only in the process that created it. In a forked child,
+/// dropping the value could wake the parent's runtime, or block on a mutex held by a thread that
+/// doesn't exist in the child.
 pub struct PerProcess<T> {
     process: u32,
     value: Option<T>,

@@ -1,16 +1,17 @@
-//! Lets a client or a session end the waits and locks that depend on it.
+//! Cancels the waits and releases the locks that depend on a client or session, when that client or
+//! session ends.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// How long closing a client or exiting waits for work to stop. Work that takes longer keeps its
-/// lock.
+/// How long a closing client or an exiting program waits for the protected work to stop. If the
+/// work takes longer, its lock stays held.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// A receiver that is notified when its scope ends. A wait or a lock holds one, and drops it when
-/// it has finished.
+/// A receiver that is notified when its scope ends. Each wait or lock in the scope keeps a receiver
+/// until that wait or lock has finished.
 pub type Ending = watch::Receiver<()>;
 
 #[derive(Default)]
@@ -27,8 +28,8 @@ impl Scope {
         joined.closed().await;
     }
 
-    /// Asks all waits and locks in the scope to end, and returns a future that waits for them. Any
-    /// that join later, such as an exit handler's locks, are unaffected.
+    /// Asks all waits and locks in the scope to end, and returns a future that waits for them.
+    /// Waits and locks that join the scope later, such as an exit handler's locks, are unaffected.
     pub fn end(&self) -> impl Future<Output = ()> + use<> {
         let joined = std::mem::take(&mut *self.0.lock());
         joined.send_replace(());

@@ -1,4 +1,4 @@
-//! Follows keys and elections. A package reads a stream in numbered batches.
+//! Streams the changes of keys and elections. A package reads a stream in numbered batches.
 
 use std::{collections::HashSet, future::ready, sync::Arc, time::Duration};
 
@@ -65,8 +65,8 @@ impl Stream {
     }
 }
 
-/// Returns the next batch, given that the package has received `seen` batches. Returns null at the
-/// end of the stream.
+/// Returns the next batch. The argument `seen` is the number of batches that the package has
+/// received so far. Returns null at the end of the stream.
 pub async fn next(mut arguments: Arguments) -> Result<Value> {
     let stream = arguments.target()?.require::<Stream>()?;
     let seen = arguments.integer("seen")?;
@@ -81,14 +81,15 @@ pub async fn next(mut arguments: Arguments) -> Result<Value> {
     read.await.or_else(null_if_closed)
 }
 
-/// Ends a stream, and any read that waits for it.
+/// Ends a stream, and any read that is waiting for the stream's next batch.
 pub async fn stop(mut arguments: Arguments) -> Result<Value> {
     let stream = arguments.target()?.require::<Stream>()?;
     stream.stop().await;
     Ok(Value::Null)
 }
 
-/// Creates a watch. It only checks the arguments: the watch contacts the cluster at its first read.
+/// Creates a watch. This call only checks the arguments. The cluster isn't contacted until the
+/// package first reads from the watch.
 pub fn watch(mut arguments: Arguments) -> Result<Value> {
     let connection = arguments.target()?.require::<Connection>()?;
     let options = match arguments.selection()? {
@@ -96,7 +97,8 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
         Selection::Prefix(prefix) => WatchOptions::prefix(prefix),
     };
     let options = match arguments.optional("after", Arguments::integer)? {
-        // Without a snapshot, only the previous version shows that a deleted key was a claim.
+        // Ask for previous versions. Without a snapshot, they are the only way to find out whether
+        // a deleted key was a claim.
         Some(revision) => options.from_revision(revision.saturating_add(1)).prev(),
         None => options.snapshot(),
     };
@@ -125,7 +127,7 @@ async fn start(client: Client, options: WatchOptions) -> ringfence_client::Resul
 /// Turns the items of a watch into batches of whole revisions.
 struct Changes {
     shows_claims: bool,
-    /// The entries received so far of an incomplete snapshot.
+    /// The entries that have arrived so far, while a snapshot is still incomplete.
     state: Vec<KeyValue>,
     /// The watched keys that are claims. A deletion's event doesn't say whether its key was a
     /// claim.

@@ -1,4 +1,5 @@
-//! Deletes a prefix but skips the claims in it, which only a release of their lock may delete.
+//! Deletes the keys under a prefix, except for claims. A claim may only be deleted by releasing its
+//! lock.
 
 use ringfence_client::{DeleteOptions, KeyValue, Op};
 

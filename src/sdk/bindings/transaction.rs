@@ -1,4 +1,5 @@
-//! Reads the comparisons and operations of a transaction, and describes its results.
+//! Parses a transaction's comparisons and operations from the arguments, and converts its results
+//! to values.
 
 use bytes::Bytes;
 use ringfence_client::{Compare, DeleteOptions, Op, OpResult, PutOptions, Session, Txn};
@@ -18,9 +19,10 @@ pub struct Step {
     pub prefix: Option<Bytes>,
 }
 
-/// A transaction whose prefix deletions can still be split to skip claims.
+/// A transaction that hasn't been sent yet. Its prefix deletions can still be split into ranges
+/// that skip claims.
 pub struct Draft {
-    /// Holds only the comparisons.
+    /// A `Txn` that has the comparisons, but no operations yet.
     pub when: Txn,
     pub then: Vec<Step>,
     pub otherwise: Vec<Step>,

@@ -1,4 +1,4 @@
-//! The data that crosses between a language and the engine.
+//! The values that are passed between the calling language and the engine.
 
 use std::{any::Any, borrow::Cow, sync::Arc};
 
@@ -10,8 +10,9 @@ use crate::{
     process::PerProcess,
 };
 
-/// Maximum nesting of arguments: a transaction, its list, an operation. A package converts deeper
-/// containers to [`Value::Other`], so cyclic input can't overflow the stack.
+/// Maximum nesting depth of arguments. The deepest case is a transaction, which contains a list,
+/// which contains operations. A package converts deeper containers to [`Value::Other`], so cyclic
+/// input can't overflow the stack.
 pub const DEPTH_MAX: usize = 3;
 
 /// An argument or a result.
@@ -27,7 +28,7 @@ pub enum Value {
     List(Vec<Value>),
     Map(Vec<(Cow<'static, str>, Value)>),
     Handle(Handle),
-    /// An argument of a type that no operation takes, with the name of that type.
+    /// An argument whose type no operation accepts. The string is the type's name.
     Other(String),
 }
 
@@ -36,7 +37,7 @@ pub enum Value {
 pub struct Handle(Arc<PerProcess<Arc<dyn Any + Send + Sync>>>);
 
 impl Handle {
-    /// The object, or `None` if it has another type.
+    /// Returns the object, or `None` if the object isn't a `T`.
     pub(crate) fn to<T: Any + Send + Sync>(&self) -> Result<Option<Arc<T>>> {
         Ok(self.0.get().ok_or_else(Failure::forked)?.clone().downcast().ok())
     }
@@ -55,8 +56,8 @@ impl Value {
         Self::Map(fields.into_iter().map(|(name, value)| (name.into(), value)).collect())
     }
 
-    /// Formats a session's id as the command line does. It is text because it doesn't fit into a
-    /// JavaScript number.
+    /// Formats a session's id as the command line does. The result is text, because an id doesn't
+    /// fit into a JavaScript number.
     pub(crate) fn session(id: SessionId) -> Self {
         Self::Text(format!("{id:016x}"))
     }

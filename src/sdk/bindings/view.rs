@@ -1,4 +1,5 @@
-//! A live copy of a prefix. A package reads it by version, and decodes only new versions.
+//! A live copy of the keys under a prefix. The copy has a version number, so a package decodes the
+//! contents only when they have changed.
 
 use std::sync::Arc;
 
@@ -21,9 +22,9 @@ type Source = ringfence_patterns::View<Option<Bytes>>;
 struct View {
     connection: Arc<Connection>,
     contents: Mutex<Contents>,
-    /// Tells the task that owns the watch to end.
+    /// Stops the task that owns the watch.
     stop: Mutex<Option<oneshot::Sender<()>>>,
-    /// Closed when that task has ended.
+    /// This channel closes when the task that owns the watch has ended.
     stopped: tokio::sync::watch::Receiver<()>,
 }
 
@@ -50,7 +51,7 @@ impl Contents {
 }
 
 impl View {
-    /// Runs a wait that fails as soon as the view or its client is closed.
+    /// Awaits `wait`, but fails as soon as the view or its client is closed.
     async fn wait(&self, wait: impl AsyncFnOnce(Source) -> Result<()>) -> Result<()> {
         let closed = || Failure { message: "the view is closed".to_owned(), ..Failure::closed() };
         let source = self.contents.lock().source.clone().ok_or_else(closed)?;
@@ -70,7 +71,7 @@ impl View {
     }
 }
 
-/// Starts the watch, and doesn't wait for it.
+/// Opens a view. Starts the view's watch, and returns without waiting for any data.
 pub fn open(mut arguments: Arguments) -> Result<Value> {
     let connection = arguments.target()?.require::<Connection>()?;
     let prefix = String::from_utf8(arguments.bytes("prefix")?.into());
@@ -115,7 +116,8 @@ pub fn read(mut arguments: Arguments) -> Result<Value> {
     ]))
 }
 
-/// Waits until the view has reached `revision`, or without that argument until it has loaded.
+/// Waits until the view has reached `revision`. If that argument is absent, waits until the view
+/// has loaded.
 pub async fn reach(mut arguments: Arguments) -> Result<Value> {
     let view = arguments.target()?.require::<View>()?;
     let revision = arguments.optional("revision", Arguments::integer)?;

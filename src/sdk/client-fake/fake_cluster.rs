@@ -16,7 +16,7 @@ pub struct FakeCluster {
     inner: Mutex<Inner>,
     pub changed: Notify,
     /// If true, members accept a claim that comes with the request to open a session. If false,
-    /// they ignore it, as members before version 0.2.0 do.
+    /// they ignore the claim, as members before version 0.2.0 do.
     pub takes_first_claims: std::sync::atomic::AtomicBool,
 }
 
@@ -123,8 +123,8 @@ impl FakeCluster {
         (inner.revision, inner.keys.values().cloned().collect())
     }
 
-    /// Returns the events from revision `from` on, and the next revision. Fails with the compacted
-    /// revision if they are gone.
+    /// Returns the events of revision `from` and later, and the cluster's next revision. If `from`
+    /// was compacted, the error holds the revision up to which history is compacted.
     pub fn since(&self, from: u64) -> Result<(Vec<v1::Event>, u64), u64> {
         let inner = self.inner();
         if from <= inner.compacted {

@@ -1,5 +1,5 @@
-//! A proxy in front of a fake member. It forwards HTTP, and hands clients' link connections to the
-//! test.
+//! A proxy in front of a fake member. The proxy forwards HTTP connections to the member. When a
+//! client opens a link, the proxy hands that connection to the test.
 
 use std::sync::Arc;
 
@@ -61,7 +61,8 @@ impl Front {
         self.links.try_recv().is_ok()
     }
 
-    /// Accepts the client's next link of the kind `Calls`, and completes its handshake.
+    /// Accepts the next link that the client opens, which must be of the kind `Calls`, and
+    /// completes the handshake.
     pub async fn calls(&mut self) -> CallLink {
         let mut stream = self.connection().await;
         assert_eq!(preface::agree(&mut stream, &[Kind::Calls]).await.unwrap(), Some(Kind::Calls));
@@ -106,7 +107,8 @@ impl Front {
         (answers, keys)
     }
 
-    /// Answers calls until the task `until` ends. Returns its result and the calls' keys.
+    /// Answers calls until the task `until` ends. Returns the task's result, and the keys of the
+    /// answered calls.
     pub async fn serve<T>(&self, link: &mut CallLink, mut until: JoinHandle<T>) -> (T, Vec<Bytes>) {
         let mut keys = Vec::new();
         loop {
@@ -130,10 +132,11 @@ async fn pass_on(mut stream: TcpStream, behind: std::net::SocketAddr, others: Un
     let _ = copy_bidirectional(&mut stream, &mut node).await;
 }
 
-/// A link for calls, on which the test plays the member. Dropping it ends the link.
+/// The member's end of a link for calls, controlled by the test. Dropping this value closes the
+/// link.
 ///
-/// It answers pings and redirects requests for the member list to gRPC, since clients send both on
-/// their own.
+/// Clients send pings and member list requests without the test asking for them. So pings are
+/// answered automatically, and member list requests are redirected to gRPC.
 pub struct CallLink {
     calls: UnboundedReceiver<Vec<PipelinedCall>>,
     answers: UnboundedSender<PipelineResponse>,
@@ -161,7 +164,7 @@ impl CallLink {
         Self { calls, answers }
     }
 
-    /// The calls of the next message. `None` when the client has ended the link.
+    /// Returns the calls in the next message, or `None` if the client has closed the link.
     pub async fn next(&mut self) -> Option<Vec<PipelinedCall>> {
         self.calls.recv().await
     }
@@ -180,7 +183,7 @@ impl CallLink {
     }
 }
 
-/// Answers that redirect these calls to gRPC.
+/// Builds answers that tell the client to resend these calls over gRPC.
 pub fn over_grpc(calls: Vec<PipelinedCall>) -> Vec<PipelinedAnswer> {
     let answer = |PipelinedCall { id, .. }| PipelinedAnswer { id, answer: Some(Answer::Alone(PipelineAlone {})) };
     calls.into_iter().map(answer).collect()

@@ -1,8 +1,8 @@
-//! A fake cluster for unit tests: several gRPC servers over one state in memory, with faults on
-//! demand.
+//! A fake cluster for unit tests. Several gRPC servers share one in-memory state, and a test can
+//! inject faults.
 //!
-//! It implements only what the tests of the client and its users need, and nothing that the real
-//! server's tests cover.
+//! The fake implements only what is needed to test the client and the crates built on it. Behaviour
+//! that the real server's tests cover is left out.
 
 mod fake_cluster;
 mod front;
@@ -95,7 +95,7 @@ impl Drop for Node {
     }
 }
 
-/// Three members over one state; the first leads.
+/// Starts three members that share one state. The first member is the leader.
 pub fn cluster() -> (Arc<FakeCluster>, Vec<Node>) {
     let cluster = Arc::new(FakeCluster::default());
     let nodes = (1..=3).map(|id| Node::start(id, &cluster)).collect();

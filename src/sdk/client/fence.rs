@@ -10,19 +10,21 @@
 //! tx.commit().await?;
 //! ```
 //!
-//! The routine stores the highest token of each name, and fails with [`STALE_SQLSTATE`] for a lower
-//! one. The name's row stays locked until the transaction ends. So after a transaction with a token
-//! commits, no transaction with a lower token commits under that name.
+//! The routine stores the highest token that it has seen for each lock name, and fails with
+//! [`STALE_SQLSTATE`] for a lower token. The name's row stays locked until the transaction ends. So
+//! once a transaction has committed, no transaction with a lower token for the same lock can
+//! commit.
 //!
-//! - With autocommit, the check protects nothing. Begin a transaction.
-//! - Roll back if the check fails. MySQL would continue the transaction.
-//! - Run no DDL in the transaction. MySQL would commit, and unlock the row.
-//! - Use exclusive locks or elections. The owners of a shared lock would refuse each other.
+//! - Begin a transaction explicitly. With autocommit, the check protects nothing.
+//! - Roll back if the check fails. MySQL doesn't abort the transaction by itself.
+//! - Run no DDL in the transaction. DDL makes MySQL commit, which unlocks the row.
+//! - Use only exclusive locks or elections. The owners of a shared lock have different tokens, so
+//!   the routine would refuse owners that still hold the lock.
 
 /// The SQLSTATE with which both databases refuse a stale token.
 pub const STALE_SQLSTATE: &str = "RF001";
 
-/// The start of that error's message, for drivers that don't report the SQLSTATE.
+/// The start of the stale-token error's message, for drivers that don't report the SQLSTATE.
 pub const STALE_MESSAGE: &str = "ringfence: stale token";
 
 /// Checks a token in PostgreSQL. The parameters are the lock's name (`text`) and the token
@@ -59,8 +61,8 @@ $$",
 /// The statements that install the table and the routine in MySQL 8.0.29 or later, or in MariaDB.
 /// Running them again keeps the stored tokens.
 ///
-/// The routine is a procedure, because with a binary log only a superuser may create a function
-/// that writes.
+/// The routine is a procedure and not a function: if the binary log is enabled, only a superuser
+/// may create a function that writes.
 pub const MYSQL_INSTALL: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS ringfence_fences (
     name VARBINARY(1024) PRIMARY KEY,

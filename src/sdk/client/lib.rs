@@ -21,41 +21,45 @@
 //!   writes, such as claims; writes that certainly weren't applied; and writes through
 //!   [`Session::kv`], whose sequence numbers let the cluster detect retries. A plain write whose
 //!   response was lost fails with [`Error::Unknown`].
-//! - **Leases end in the client first.** A session's lease counts from the moment its last
-//!   acknowledged renewal was *sent*, less an allowance for clock drift. [`LockGuard::is_valid`]
-//!   and [`LeaderLatch::has_leadership`] turn false before the cluster could grant the lock or the
-//!   leadership to another client, as long as clock rates differ by less than the allowance. Beyond
-//!   that, only a resource that checks the fencing token is safe.
+//! - **Leases end in the client first.** The client measures a session's TTL from the time at which
+//!   it *sent* the last acknowledged renewal, and subtracts an allowance for clock drift.
+//!   [`LockGuard::is_valid`] and [`LeaderLatch::has_leadership`] become false before the cluster
+//!   could grant the lock or the leadership to another client, as long as clock rates differ by
+//!   less than the allowance. If the clocks drift more, only a resource that checks the fencing
+//!   token is safe.
 //! - **A watch neither loses nor repeats events**, even if connections break or members die: see
 //!   [`Watcher`].
-//! - **Dropping releases.** A dropped guard, session, latch or waiting future releases its claims
-//!   in the background. Each also has a call that waits for the release.
-//! - **Every future is cancel safe**: dropping it leaks nothing. A write that was sent may still be
-//!   applied.
+//! - **Dropping a handle releases its claims.** If you drop a guard, session, latch or waiting
+//!   future, the client releases its claims in the background. To wait for the release, call
+//!   `release` or `close` instead, or call `Client::flush` afterwards.
+//! - **Every future is cancel safe**: dropping a future leaks nothing. A write that was already
+//!   sent may still be applied.
 //!
 //! # Terms
 //!
-//! A *session* is a lease that this program renews; its keys and claims are deleted when it ends. A
-//! *claim* is a place in the queue of a lock or an election, and the oldest claim is the owner. A
-//! claim's fencing *token* is greater than every token granted before. A *revision* counts the
-//! changes of all keys.
+//! - A *session* is a lease that this program renews. When a session ends, its keys and claims are
+//!   deleted.
+//! - A *claim* is an entry in the queue of a lock or an election. The oldest claim is the owner.
+//! - A claim's fencing *token* is a number that is greater than every token granted before.
+//! - A *revision* numbers a change. One counter covers all keys.
 //!
 //! # The modules
 //!
-//! Each module depends only on the modules below it:
+//! Each module depends only on the modules below it in this table:
 //!
 //! | module | what it does |
 //! |---|---|
 //! | `environment` | finds endpoints, certificates and credentials as the command line does |
 //! | `fence` | holds the SQL that makes a database check tokens |
-//! | `recipes` | coordination recipes: locks, elections, runs that succeed once |
-//! | `api` | the cluster's calls: keys, watches, access, backups, members |
-//! | `session` | the client and its sessions, whose leases it counts and renews |
+//! | `recipes` | implements locks, elections, and jobs that must succeed only once |
+//! | `api` | wraps the cluster's calls for keys, watches, access, backups and members |
+//! | `session` | defines the client and its sessions, and tracks and renews their leases |
 //! | `call` | picks a member, classifies failures, and retries if that is safe |
-//! | `wire` | connections to one member: links, and gRPC for what can't go on one |
+//! | `wire` | connects to members, over links (Ringfence's own protocol) or over gRPC |
 //!
-//! So each recipe adds its own methods to [`Client`]: `client.lock(…)` is defined beside [`Lock`].
-//! `api` converts protocol messages to public types; `wire` passes them on unchanged.
+//! Because `session` can't depend on `recipes`, each recipe adds its own methods to [`Client`]. For
+//! example, `client.lock(…)` is defined beside [`Lock`]. `wire` passes protocol messages on
+//! unchanged, and `api` converts them to public types.
 
 #![warn(missing_docs)]
 

@@ -1,5 +1,5 @@
-//! Checks that the cluster still has a quorum. A watch can't show that, because a partitioned
-//! member keeps reporting progress from its own stale state.
+//! Checks that the cluster still has a quorum. A watch can't detect a lost quorum, because a
+//! partitioned member keeps reporting progress from its own stale state.
 
 use std::time::Duration;
 

@@ -12,7 +12,7 @@ pub enum Error {
     /// A call to the cluster failed.
     #[error(transparent)]
     Client(#[from] ringfence_client::Error),
-    /// A name, a number, a definition or an input is not acceptable. Nothing was changed.
+    /// A name, number, definition or input is invalid. Nothing was changed.
     #[error("{message}")]
     Invalid {
         /// Names the invalid value and the problem.
@@ -47,8 +47,9 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the cause may go away by itself: an outage, a lost session, overload or a full
-    /// state. A write that failed in this way may have been applied.
+    /// Whether the cause may go away by itself: an outage, a lost session, overload or a cluster
+    /// whose state has reached its size limit. A write that failed in this way may have been
+    /// applied.
     pub fn is_transient(&self) -> bool {
         use ringfence_client::Error::{AnswerLost, NotHeld, Refused, SessionLost, Unknown};
         match self {

@@ -1,20 +1,21 @@
-//! Patterns of resilient systems for a whole fleet, built on the public API of the client.
+//! Patterns for building resilient systems that span a fleet of machines. They use only the
+//! client's public API.
 //!
-//! | type | purpose |
-//! |---|---|
-//! | [`View`] | a typed copy of a prefix that knows its revision |
-//! | [`Shards`] | numbered shares of work, each with one live owner |
-//! | [`Saga`] | steps that continue where a dead worker stopped, and are undone in reverse |
-//! | [`Service`] | an instance that callers can find, with its health |
-//! | [`Upstream`] | balanced calls, with a circuit breaker and limits for the whole fleet |
-//! | [`Streams`] | events with versions, and reactions that follow exactly once |
+//! - A [`View`] is a typed copy of the keys under a prefix, and knows which revision it shows.
+//! - [`Shards`] divides work into numbered shares, and gives each share one live owner.
+//! - A [`Saga`] runs a list of steps. If a worker dies, another worker continues the run. If a step
+//!   refuses, the steps are undone in reverse order.
+//! - A [`Service`] registers an instance and its health, so that callers can find the instance.
+//! - An [`Upstream`] balances calls over instances, with a circuit breaker and fleet-wide limits.
+//! - [`Streams`] stores versioned events, and records the reactions to each event exactly once.
 //!
-//! A pattern stores its records as JSON beside its name, behind a `~`: `shop/order~saga/new/4711`.
-//! A role for `shop/*` therefore covers them. A record that must end with its process is a claim,
-//! never a key bound to a session, because a cluster whose state is full still accepts claims.
+//! A pattern stores its records as JSON, in keys that begin with the pattern's name and a `~`, such
+//! as `shop/order~saga/new/4711`. A role for `shop/*` therefore covers the records too. A record
+//! that must disappear when its process dies is stored as a claim, never as a plain key bound to a
+//! session. The reason is that a cluster whose state is full still accepts claims.
 //!
-//! The crate also runs in the simulation, so it uses no randomness or hash map order. Only the
-//! waits and histories of sagas read the wall clock.
+//! The crate also runs in the simulation, so it uses no randomness, and never depends on the order
+//! of a hash map. Only sagas read the wall clock, for their waits and histories.
 
 #![warn(missing_docs)]
 

@@ -1,4 +1,4 @@
-//! Checks of names and ids, which become parts of keys, lock names and URLs.
+//! Validates names and ids, which become parts of keys, lock names and URLs.
 
 use crate::error::{Error, Result};
 
@@ -10,8 +10,8 @@ const ID_BYTES_MAX: usize = 200;
 /// Checks the name of a pattern, such as `shop/order`.
 ///
 /// # Errors
-/// [`Error::Invalid`] if it is empty, longer than 512 bytes, has an empty part, `.` or `..` between
-/// slashes, or contains `~`, a blank or an invisible character.
+/// [`Error::Invalid`] if the name is empty or longer than 512 bytes; if a slash-separated segment
+/// is empty, `.` or `..`; or if the name contains `~`, a blank or an invisible character.
 pub fn check_name(name: &str) -> Result<()> {
     check_text("name", name, NAME_BYTES_MAX)?;
     if name.split('/').any(str::is_empty) {
@@ -20,7 +20,8 @@ pub fn check_name(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Checks one part of a key, such as the id of a run. `what` names it in the message.
+/// Checks one part of a key, such as the id of a run. `what` is the word for that part in the error
+/// message.
 ///
 /// # Errors
 /// The same as for [`check_name`], but the limit is 200 bytes, and slashes are refused.

@@ -28,7 +28,8 @@ impl SaslUsers {
     /// Parses the options `user_NAME="PASSWORD"` of the section `Server`.
     ///
     /// # Errors
-    /// Returns the problem as a phrase to follow the file's name. It never quotes a password.
+    /// Returns a phrase that describes the problem, for the caller to append to the file's name.
+    /// The phrase never quotes a password.
     pub fn from_jaas(file: &str, text: &str) -> Result<Self, String> {
         let tokens = tokens(text).ok_or("has a quote or a comment that doesn't end")?;
         let start = [Token::Word("Server".to_owned()), Token::Sign('{')];
@@ -41,8 +42,8 @@ impl SaslUsers {
                 continue;
             };
             match rest {
-                // Java would substitute a system property here. The placeholder isn't secret, so it
-                // can't serve as a password.
+                // Java would replace `${…}` with a system property, but this parser doesn't. The
+                // literal placeholder isn't secret, so it can't serve as a password.
                 [Token::Word(password), ..] if password.contains("${") => {
                     return Err(format!("has a ${{…}} in the password of {user:?}; write the password itself"));
                 }
@@ -93,7 +94,8 @@ fn tokens(mut text: &str) -> Option<Vec<Token>> {
     }
 }
 
-/// Reads up to the closing quote, and returns the value and the rest. A backslash escapes.
+/// Reads a quoted value up to its closing quote, and returns the value and the remaining text. A
+/// backslash escapes the next character.
 pub(super) fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     let (mut value, mut chars) = (String::new(), text.chars());
     loop {

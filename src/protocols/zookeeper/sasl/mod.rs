@@ -1,7 +1,8 @@
 //! The server's side of SASL DIGEST-MD5 (RFC 2831), without integrity or privacy, as in ZooKeeper.
 //!
-//! The client sends an empty token and gets a nonce. It answers with a hash of the nonce and its
-//! password, and gets a second hash that proves that the server knows the password too.
+//! The client sends an empty token and gets a nonce. The client then sends a hash of the nonce and
+//! the password. The server replies with a second hash, which proves that the server knows the
+//! password too.
 
 mod jaas;
 #[cfg(test)]
@@ -19,7 +20,7 @@ const REALM: &str = "zk-sasl-md5";
 /// The RFC's limit for a client's response.
 const RESPONSE_BYTES_MAX: usize = 4096;
 
-/// Why a login failed. The text is for the log, so it has no secret.
+/// Why a login failed. The message is logged, so it contains no secrets.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Failure {
     NoUsers,
@@ -47,15 +48,15 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The result of a step.
+/// The result of one step of the SASL exchange.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step {
     pub token: String,
-    /// The user that has logged in, after the last step.
+    /// The user that has logged in. Only the last step sets this field.
     pub user: Option<String>,
 }
 
-/// One connection's login.
+/// The state of one connection's SASL login.
 #[derive(Default)]
 pub struct Exchange {
     /// The nonce of the pending challenge. It is valid for one response only.
@@ -65,8 +66,8 @@ pub struct Exchange {
 impl Exchange {
     pub fn step(&mut self, token: &[u8], users: Option<&SaslUsers>) -> Result<Step, Failure> {
         match (self.nonce.take(), users) {
-            // A first token that isn't empty means another mechanism, because in DIGEST-MD5 the
-            // server speaks first.
+            // In DIGEST-MD5 the client's first token is empty. A client that sends any other first
+            // token is using another mechanism.
             (None, _) if !token.is_empty() => Err(Failure::OtherMechanism),
             (_, None) => Err(Failure::NoUsers),
             (None, Some(_)) => {
@@ -99,8 +100,8 @@ fn verify(token: &[u8], nonce: &str, users: &SaslUsers) -> Result<Step, Failure>
         let (session, request) = (session.finalize(), Md5::digest(format!("{method}:{uri}")));
         format!("{:x}", Md5::digest(format!("{session:x}:{nonce}:00000001:{cnonce}:auth:{request:x}")))
     };
-    // Accept both encodings: the RFC hashes each part in Latin-1 if it can, but some clients always
-    // hash UTF-8.
+    // Accept both encodings. The RFC says to hash each part as Latin-1 where possible, but some
+    // clients always hash UTF-8.
     let parts = [user, optional("realm").unwrap_or_default(), password];
     let secrets = [parts.map(latin_1_or_utf_8).join(&b':'), parts.join(":").into_bytes()];
     // The comparison's timing leaks nothing, since the nonce is never used again.

@@ -36,7 +36,8 @@ impl Session for Member {
 
     type RenewStream = Boxed<v1::SessionRenewResponse>;
 
-    /// For injected faults and call counts, each message counts as one call named "renew".
+    /// For injected faults and call counts, each message on the stream counts as one call named
+    /// "renew".
     async fn renew(
         &self,
         request: Request<Streaming<v1::SessionRenewRequest>>,

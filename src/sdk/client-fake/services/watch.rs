@@ -14,8 +14,8 @@ use crate::Fault;
 impl Watch for Member {
     type WatchStream = Boxed<v1::WatchResponse>;
 
-    /// Each outgoing message counts as one call named "watch". A fault injected there breaks the
-    /// stream, or makes it hang.
+    /// Each outgoing message counts as one call named "watch". A fault injected into such a call
+    /// breaks the stream, or makes the stream hang.
     async fn watch(
         &self,
         request: Request<Streaming<v1::WatchRequest>>,
@@ -74,7 +74,7 @@ impl Member {
                 }
             };
             // Send each event in its own message, so that a test can break the stream between any
-            // two.
+            // two events.
             for event in events {
                 let kv = event.kv.clone().unwrap_or_default();
                 let fits = match create.prefix {

@@ -24,10 +24,10 @@ pub struct Rights {
     pub read: bool,
     /// Write and delete.
     pub write: bool,
-    /// Claim and release.
+    /// Claim and release locks, and take part in elections.
     pub lock: bool,
-    /// All other operations: membership, rules, backups and forced releases. Applies only in rules
-    /// that cover all keys.
+    /// All other operations: membership, rules, backups and forced releases. This permission has an
+    /// effect only in a rule that covers all keys.
     pub admin: bool,
 }
 
@@ -36,7 +36,7 @@ impl Rights {
     pub const ALL: Self = Self { read: true, write: true, lock: true, admin: true };
 }
 
-/// Keys, and names of locks and elections.
+/// A set of keys. It also covers the locks and elections that have those keys as names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Keys {
     /// A single key.
@@ -81,7 +81,7 @@ pub struct User {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AccessState {
-    /// Rules are enforced. Otherwise everybody may do everything.
+    /// Whether the rules are enforced. If not, everybody may do everything.
     pub enforced: bool,
     /// The users, sorted by name.
     pub users: Vec<User>,
@@ -97,11 +97,12 @@ pub struct WhoAmI {
     pub principal: String,
     /// The names of the user's roles.
     pub roles: Vec<String>,
-    /// The user's roles allow everything.
+    /// Whether the user's roles allow everything.
     pub admin: bool,
-    /// The client has a member's machine token, and may do everything through that member.
+    /// Whether the client authenticated with a member's machine token, which allows everything on
+    /// that member.
     pub machine: bool,
-    /// Rules are enforced.
+    /// Whether the access rules are enforced.
     pub enforced: bool,
 }
 
@@ -113,8 +114,8 @@ impl Client {
 }
 
 impl Access {
-    /// Exchanges a user's password for a token that is valid for `life`, at most a year. Every
-    /// member accepts the token until the password changes; see
+    /// Exchanges a user's password for a token that is valid for the duration `life`, which is at
+    /// most a year. Every member accepts the token until the password changes; see
     /// [`Credentials`](crate::Credentials).
     ///
     /// # Errors
@@ -165,7 +166,7 @@ impl Access {
     /// a token.
     ///
     /// # Errors
-    /// Refusals `INVALID_ARGUMENT` if the user exists, `ROLE_UNKNOWN`, `FORBIDDEN`.
+    /// Refusals `INVALID_ARGUMENT` (the user already exists), `ROLE_UNKNOWN`, `FORBIDDEN`.
     pub async fn add_user(&self, name: &str, password: Option<&str>, roles: &[String]) -> Result<()> {
         let request = v1::AccessPutUserRequest {
             name: name.to_owned(),
@@ -240,7 +241,7 @@ impl Access {
         self.change("put role", request).await
     }
 
-    /// Removes a role, also from all users.
+    /// Deletes a role, and revokes it from all users.
     ///
     /// # Errors
     /// Refusals `ROLE_UNKNOWN`, `LOCKS_OUT`, `FORBIDDEN`.
@@ -251,8 +252,8 @@ impl Access {
     /// Turns enforcement of the rules on or off.
     ///
     /// # Errors
-    /// Refusals `LOCKS_OUT`, if this client or all clients would lose the right to change the
-    /// rules; `FORBIDDEN`.
+    /// Refusals `FORBIDDEN` and `LOCKS_OUT`. The latter means that this client, or every client,
+    /// would lose the right to change the rules.
     pub async fn enforce(&self, enforced: bool) -> Result<()> {
         self.change("enforce rules", v1::AccessEnforceRequest { enforced }).await
     }

@@ -14,23 +14,23 @@ use crate::{
     wire::{Address, HasHeader, LongCall, MESSAGE_BYTES_MAX, Member, NO_ANSWER},
 };
 
-/// The client gives up on a member that is silent for this long. A part normally takes
-/// milliseconds.
+/// The client gives up on a member that is silent for this long. Each chunk of a backup normally
+/// arrives within milliseconds.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// A backup that one member is streaming. From [`Cluster::backup`](crate::Cluster::backup).
-/// Dropping it cancels the stream.
+/// Dropping this value cancels the stream.
 ///
-/// The file is complete only once [`Backup::next`] returns `None`. Write it under a temporary name
-/// until then.
+/// The file is complete only once [`Backup::next`] returns `None`. Until then, keep the file under
+/// a temporary name.
 #[derive(Debug)]
 pub struct Backup {
     parts: Streaming<v1::ClusterBackupResponse>,
     /// Keeps the call's connection reserved while the stream is open.
     _call: LongCall,
     address: Address,
-    /// The state's revision. Unless the backup is stale, it includes every write that was
-    /// acknowledged before the call.
+    /// The state's revision. The backup includes every write that was acknowledged before the call,
+    /// unless it was requested with `stale_backup`.
     pub revision: Revision,
     /// The number of keys in the backup, claims included.
     pub keys: u64,
@@ -71,8 +71,9 @@ impl BegunBackup {
 }
 
 impl Cluster {
-    /// Streams a backup file of the whole state at one revision. It includes every write that was
-    /// acknowledged before this call. Any member can send it, and keeps serving meanwhile.
+    /// Streams a backup file of the whole state at one revision. The backup includes every write
+    /// that was acknowledged before this call. Any member can send a backup, and keeps serving
+    /// other calls meanwhile.
     ///
     /// # Errors
     /// [`Error::Unavailable`]; refusal `BACKUPS_RUNNING`.
@@ -80,8 +81,8 @@ impl Cluster {
         self.begin_backup(false).await
     }
 
-    /// Like [`Cluster::backup`], but of the state that one member has applied. It needs no leader,
-    /// and may lack acknowledged writes.
+    /// Like [`Cluster::backup`], but copies the state that one member has applied so far. The call
+    /// needs no leader, and the backup may lack acknowledged writes.
     ///
     /// # Errors
     /// The same as for [`Cluster::backup`].
@@ -157,13 +158,14 @@ pub struct BackupSummary {
     pub cluster: String,
     /// The member that made the backup.
     pub node: u64,
-    /// That member's server version.
+    /// The server version of the member that made the backup.
     pub version: String,
     /// The state's revision.
     pub revision: Revision,
-    /// That member's wall clock at the backup, milliseconds since 1970. For display only.
+    /// When the backup was made, by that member's wall clock, in milliseconds since 1970. For
+    /// display only.
     pub taken_wall_ms: u64,
-    /// Keys, claims included.
+    /// The number of keys, including claims.
     pub keys: u64,
     /// The number of sessions.
     pub sessions: u64,
@@ -171,12 +173,12 @@ pub struct BackupSummary {
     pub locks: u64,
     /// Number of claims in all locks and elections.
     pub claims: u64,
-    /// Bytes of the file.
+    /// The file's size in bytes.
     pub bytes: u64,
     /// CRC-32 of the whole file.
     pub checksum: u32,
-    /// The format is newer than this version knows. The frames and their checksums were verified,
-    /// but not the records, so `claims` is 0.
+    /// Whether the file's format is too new for this client. If so, only the frames and their
+    /// checksums were verified, not the records, and `claims` is 0.
     pub newer_format: bool,
 }
 
@@ -185,7 +187,7 @@ pub struct BackupSummary {
 /// # Errors
 /// [`std::io::ErrorKind::Unsupported`] for an etcd snapshot; [`std::io::ErrorKind::InvalidData`] or
 /// [`std::io::ErrorKind::UnexpectedEof`], with the position, if the file is damaged or truncated;
-/// otherwise the reader's error.
+/// otherwise any error from reading `input`.
 #[cfg(feature = "backup-files")]
 pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummary> {
     let ringfence_proto::backup::Summary { header, bytes, claims, checksum } = ringfence_proto::backup::inspect(input)?;

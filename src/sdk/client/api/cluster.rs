@@ -27,7 +27,8 @@ impl Client {
 
 impl Cluster {
     /// Returns the cluster's status as one member sees it. Unless `local` is set, that member also
-    /// asks the others, for up to a second. Never waits for a leader.
+    /// asks the other members for their status, and waits up to a second for them. Never waits for
+    /// a leader.
     ///
     /// # Errors
     /// [`Error::Unavailable`](crate::Error::Unavailable) if no member answers.
@@ -57,8 +58,8 @@ impl Cluster {
         self.change(self.client.write("add learner", Safety::Once), request).await
     }
 
-    /// Promotes a learner to a voter. With `force` it succeeds even if the learner lags far behind
-    /// or doesn't answer.
+    /// Promotes a learner to a voter. With `force`, the call succeeds even if the learner lags far
+    /// behind or doesn't answer.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `LEARNER_LAGS`.
@@ -67,8 +68,9 @@ impl Cluster {
         self.change(self.client.write("promote", Safety::Once), request).await
     }
 
-    /// Removes a member. A leader transfers its leadership first. With `force` it succeeds even if
-    /// the remaining voters don't answer; writes then stop until a majority of them does.
+    /// Removes a member. If that member is the leader, it first transfers leadership. With `force`,
+    /// the call succeeds even if the remaining voters don't answer. Writes then stop until a
+    /// majority of those voters is reachable again.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `LAST_VOTER`, `QUORUM_AT_RISK`.
@@ -77,8 +79,8 @@ impl Cluster {
         self.change(self.client.write("remove", Safety::Once), request).await
     }
 
-    /// Transfers leadership to a voter, or with `None` to the most up-to-date one. Returns the new
-    /// leader's id.
+    /// Transfers leadership to the voter `id`, or to the most up-to-date voter if `id` is `None`.
+    /// Returns the new leader's id.
     ///
     /// # Errors
     /// Refusals `MEMBER_UNKNOWN`, `NOT_A_VOTER`.

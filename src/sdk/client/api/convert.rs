@@ -44,7 +44,7 @@ pub(crate) fn claim(claim: v1::Claim) -> Claim {
     }
 }
 
-/// Converts a claim that the answer must contain.
+/// Converts the claim in an answer. Fails if the answer has no claim.
 pub(crate) fn claim_in(answer: Option<v1::Claim>, what: &str) -> Result<Claim> {
     answer.map(claim).ok_or_else(|| Error::Protocol { message: format!("{what}: the answer holds no claim") })
 }
@@ -88,8 +88,8 @@ fn txn_result_at(answer: v1::TxnResponse, revision: Revision) -> Result<TxnResul
     Ok(TxnResult { revision, succeeded: answer.succeeded, results })
 }
 
-/// Converts one operation's result. It takes the transaction's revision, because results within a
-/// transaction needn't repeat the header.
+/// Converts one operation's result. The caller passes the transaction's revision, because a result
+/// within a transaction may have no header of its own.
 fn op_result(answer: v1::TxnOpResponse, revision: Revision) -> Result<OpResult> {
     use v1::txn_op_response::Op as Wire;
     match answer.op {

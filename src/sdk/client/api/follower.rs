@@ -2,9 +2,9 @@
 //! stream breaks.
 //!
 //! The task tracks its position with one number: the next revision to deliver. A new stream begins
-//! there, and the task drops events below it. Progress reports advance the position while nothing
-//! changes, so that a resumed watch doesn't ask for compacted history. An interrupted snapshot
-//! can't be resumed, and starts over.
+//! at that revision, and the task drops events of earlier revisions. Progress reports advance the
+//! position while nothing changes, so that a resumed watch doesn't ask for compacted history. An
+//! interrupted snapshot can't be resumed, and starts over.
 
 use std::{convert::Infallible, mem, sync::Arc, time::Duration};
 
@@ -30,17 +30,17 @@ use crate::{
     wire::{Address, Answers, HasHeader as _, millis},
 };
 
-/// The longest interval between progress reports. The task switches to another member after a
-/// silence of a little over three intervals.
+/// The longest interval between progress reports. The task switches to another member if the
+/// current member sends nothing for a little over three intervals.
 const PROGRESS_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 /// How long a member may take to establish the watch.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum size of one revision that arrives in parts. A server never sends this much: at most 40
-/// MiB of keys, two values and 64 MiB of previous versions.
+/// Maximum size of one revision that arrives in parts. No server sends this much. The largest
+/// revision has 40 MiB of keys, two values, and 64 MiB of previous versions.
 const REVISION_BYTES_MAX: usize = 128 << 20;
 
-/// An item, and the watch's position after it.
+/// An item for the watcher, and the position that the watch has reached after that item.
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(crate) item: WatchItem,
@@ -78,8 +78,8 @@ pub(crate) struct Follower {
     backoff: Backoff,
     tried: Vec<Address>,
     distrust: Distrust,
-    /// The dispatcher's count of moves to another cluster, as of the last stream's start. A
-    /// different count means that `position` belongs to the former cluster.
+    /// How often the client had moved to another cluster when the last stream started. If the
+    /// dispatcher's count now differs, `position` belongs to the former cluster.
     moves: Option<u64>,
 }
 
@@ -140,8 +140,8 @@ impl Follower {
         loop {
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
                 self.tried.clear();
-                // If TLS fails with every member, fail only a watch that is still starting. An
-                // established watch keeps retrying.
+                // If TLS fails with every member, a watch that is still starting ends with an
+                // error. A watch that is already established keeps retrying.
                 if let Some(error) = self.distrust.of_all()
                     && let Some(ready) = self.ready.take()
                 {
@@ -185,7 +185,8 @@ impl Follower {
         if matches!(self.position, Position::Snapshot(_)) {
             self.position = Position::Start;
         }
-        // Discard incomplete parts: the new stream resends the revision from its first part.
+        // Discard the parts of an incomplete revision: the new stream resends that revision from
+        // its first part.
         let parts = Parts::default();
         #[cfg(madsim)]
         let parts = super::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
@@ -268,8 +269,8 @@ impl Follower {
     }
 
     /// Ends the stream if the client has moved to another cluster, where the watch's position is
-    /// meaningless. A watch with a snapshot starts over; any other fails as compacted up to
-    /// `revision`.
+    /// meaningless. A watch that asked for a snapshot starts over. Any other watch fails with an
+    /// error which says that history is compacted up to `revision`.
     fn check_cluster(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         let moves = self.dispatcher.moves();
         if self.moves.replace(moves).is_none_or(|before| before == moves) {
@@ -303,10 +304,10 @@ impl Follower {
     async fn snapshot(&mut self, part: v1::WatchSnapshot) -> Result<(), StreamEnd> {
         let first = match self.position {
             Position::Start => true,
-            // A different revision means that the member restarted the snapshot, because its
-            // revision was compacted.
+            // A different revision means that the member has started a new snapshot, because the
+            // previous snapshot's revision was compacted.
             Position::Snapshot(revision) => part.revision != revision,
-            // The member also starts over if this watch was read too slowly.
+            // The member also starts a new snapshot if this watch was read too slowly.
             Position::From(_) if self.options.snapshot => true,
             Position::From(_) => {
                 return Err(StreamEnd::Failed(Error::Protocol {
@@ -345,7 +346,7 @@ impl Follower {
     }
 
     /// Advances the position. Forwards the progress report only if the channel has capacity: a
-    /// watcher that isn't reading doesn't need it.
+    /// watcher that isn't reading doesn't need the report.
     fn progress(&mut self, revision: Revision) -> Result<(), StreamEnd> {
         if let Position::From(next) = self.position {
             self.position = Position::From(next.max(revision + 1));
@@ -393,7 +394,7 @@ impl Parts {
     }
 }
 
-/// Passes the watcher's requests for progress on to the member.
+/// Forwards the watcher's requests for a progress report to the member.
 async fn ask_for_progress(signals: Arc<Signals>, requests: &mpsc::Sender<v1::WatchRequest>) -> Infallible {
     loop {
         signals.wants_progress.notified().await;

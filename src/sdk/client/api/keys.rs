@@ -16,7 +16,7 @@ pub(crate) enum KeySelector {
     From(Bytes),
 }
 
-/// A selector as the wire fields that several requests share.
+/// A key selector, expressed as the wire fields that several requests share.
 pub(crate) struct RangeFields {
     pub(crate) key: Bytes,
     pub(crate) range_end: Bytes,

@@ -26,9 +26,9 @@ impl Client {
 }
 
 impl Session {
-    /// Returns the key-value API with exactly-once writes: each carries the session's next sequence
-    /// number, and is retried until it is answered, as long as the call's deadline and the session
-    /// allow.
+    /// Returns the key-value API with exactly-once writes. Each write carries the session's next
+    /// sequence number. The client retries a write until it gets an answer, the call's deadline
+    /// passes, or the session ends.
     pub fn kv(&self) -> Kv {
         Kv { client: self.client().clone(), session: Some(self.clone()) }
     }
@@ -37,7 +37,8 @@ impl Session {
 /// The key-value API. From [`Client::kv`], or, with exactly-once writes, from [`Session::kv`].
 /// Cheap to clone.
 ///
-/// Dropping a call's future stops waiting; a write that was sent may still be applied.
+/// Dropping a call's future only ends the wait for the answer. A write that was already sent may
+/// still be applied.
 #[derive(Clone, Debug)]
 pub struct Kv {
     client: Client,
@@ -47,8 +48,9 @@ pub struct Kv {
 impl Kv {
     /// Returns a copy whose calls have another deadline.
     ///
-    /// Give [`Session::kv`] a long deadline to keep retrying during outages while the lease lasts;
-    /// each write still takes effect once. Await [`Session::lost`] concurrently with the call.
+    /// With a long deadline, writes through [`Session::kv`] are retried during an outage for as
+    /// long as the lease lasts. Each write still takes effect only once. Await [`Session::lost`]
+    /// concurrently with the call.
     pub fn with_deadline(&self, deadline: Duration) -> Kv {
         Kv { client: self.client.with_deadline(deadline), session: self.session.clone() }
     }
@@ -75,9 +77,11 @@ impl Kv {
     ///
     /// # Errors
     /// [`Error::Unknown`] if the write may have been applied; [`Error::Unavailable`] if it
-    /// certainly wasn't; refusals. With [`Session::kv`] the outcome is unknown only if an attempt
-    /// got no answer, and then the deadline passed, the session ended, the caller lost its
-    /// permission or the state became full.
+    /// certainly wasn't; or a refusal.
+    ///
+    /// With [`Session::kv`], the outcome is unknown only if an attempt got no answer and no retry
+    /// could find out its result. That happens if the deadline passes, the session ends, the caller
+    /// loses its permission, or the cluster's state reaches its size limit.
     pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<PutResult> {
         self.put_with(key, value, PutOptions::new()).await
     }
@@ -85,7 +89,8 @@ impl Kv {
     /// Writes one key, with options.
     ///
     /// # Errors
-    /// As [`Kv::put`]; [`Error::SessionLost`] if the session it is bound to is over.
+    /// As [`Kv::put`]; [`Error::SessionLost`] if the options bind the key to a session that has
+    /// ended.
     pub async fn put_with(
         &self,
         key: impl AsRef<[u8]>,
@@ -108,7 +113,7 @@ impl Kv {
         Ok(put_result(answer.map_err(write_error)?.body))
     }
 
-    /// Deletes one key. Deleting nothing is no error.
+    /// Deletes one key. It isn't an error if the key doesn't exist.
     ///
     /// # Errors
     /// As [`Kv::put`].
@@ -156,7 +161,7 @@ impl Kv {
     /// watches of earlier revisions. Returns the cluster's revision.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if that is compacted already; refusals.
+    /// [`Error::Compacted`] if `revision` is already compacted; refusals.
     pub async fn compact(&self, revision: Revision) -> Result<Revision> {
         let plan = self.client.write("compact", Safety::Idempotent);
         match self.client.call(plan, v1::CompactRequest { revision }).await {
@@ -170,8 +175,8 @@ impl Kv {
     }
 
     /// Advances the cluster's revision to at least `revision` without changing any key, and treats
-    /// all history up to it as compacted. Later changes get greater revisions. Returns the
-    /// cluster's revision.
+    /// all history up to that revision as compacted. Later changes get greater revisions. Returns
+    /// the cluster's revision.
     ///
     /// # Errors
     /// Refusals.
@@ -181,8 +186,8 @@ impl Kv {
         Ok(answer.map_err(|failure| failure.error)?.body.revision())
     }
 
-    /// Versions of one key since the last compaction, newest first, at most `limit` (1 to 1000; 0
-    /// means 1000).
+    /// Returns the versions of one key since the last compaction, newest first. `limit` caps their
+    /// number (1 to 1000; 0 means 1000).
     ///
     /// # Errors
     /// As [`Kv::get`].
@@ -217,8 +222,9 @@ impl Kv {
     }
 }
 
-/// Transient refusals. The cluster doesn't store them under the write's sequence number, so another
-/// attempt may get a different result.
+/// Transient refusals. The cluster normally stores a write's reply under the write's sequence
+/// number, and repeats that reply to a retry. It doesn't store these refusals, so another attempt
+/// may get a different result.
 const TRANSIENT_REFUSALS: &[&str] = &[
     "FORBIDDEN",
     "LEVEL_TOO_LOW",
@@ -230,8 +236,8 @@ const TRANSIENT_REFUSALS: &[&str] = &[
     "UNIDENTIFIED",
 ];
 
-/// Converts a write's failure to its error. A transient refusal doesn't prove that an earlier,
-/// unanswered attempt failed.
+/// Converts a write's failure to its error. If a retry gets a transient refusal, an earlier attempt
+/// that got no answer may still have been applied.
 fn write_error(failure: Failure) -> Error {
     let is_transient = match &failure.error {
         #[cfg(madsim)]

@@ -1,10 +1,11 @@
-//! The feature level that each request needs. The protocol definition marks the fields concerned.
+//! The feature level that each request needs. The protocol definition says which fields need a
+//! certain level.
 
 use ringfence_proto::v1::{self, range_request::Sort, txn_op::Op};
 
 /// The feature level that added nested transactions and the other fields that this file checks.
 pub(super) const LEVEL_ETCD: u32 = 2;
-/// The feature level that added ZooKeeper's tree, and reasons for forced releases.
+/// The feature level that added ZooKeeper's tree and the `reason` field of a forced release.
 pub(super) const LEVEL_TREE: u32 = 3;
 
 /// A request that may use fields that older members don't know.

@@ -29,8 +29,8 @@ pub struct Locks {
 }
 
 impl Locks {
-    /// Returns the lock's owners and waiters in order, at most `limit` of each (1 to 1000; 0 means
-    /// 1000), and their total numbers.
+    /// Returns the lock's owners and waiters in order, and the total number of each. `limit` caps
+    /// the length of each list (1 to 1000; 0 means 1000).
     ///
     /// # Errors
     /// The errors of any read.
@@ -57,8 +57,9 @@ impl Locks {
         Ok(self.describe(name, 0).await?.owners)
     }
 
-    /// Lists the claimed names that begin with `prefix`, after `after` (empty: from the beginning),
-    /// in order, at most `limit` (1 to 1000; 0 means 1000).
+    /// Lists, in order, the names that begin with `prefix` and have claims. The list starts after
+    /// the name `after`, or at the beginning if `after` is empty. `limit` caps the list's length (1
+    /// to 1000; 0 means 1000).
     ///
     /// # Errors
     /// The errors of any read.
@@ -81,8 +82,8 @@ impl Locks {
         Ok(Page { items: body.locks.into_iter().map(summary).collect(), more: body.more })
     }
 
-    /// Checks whether this token currently owns the lock. Use it to protect an external resource.
-    /// For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
+    /// Checks whether this token currently owns the lock. Use this check to protect an external
+    /// resource. For writes to Ringfence, use [`Txn::when_holds`](crate::Txn::when_holds).
     ///
     /// # Errors
     /// The errors of any read.
@@ -117,7 +118,8 @@ impl Locks {
     /// Like [`Locks::force_release`], with a reason of up to 1024 bytes for the audit trail.
     ///
     /// # Errors
-    /// As [`Locks::force_release`], and `LEVEL_TOO_LOW` for a reason below feature level 3.
+    /// As [`Locks::force_release`], and `LEVEL_TOO_LOW` if a reason is given while the cluster is
+    /// below feature level 3.
     pub async fn force_release_with_reason(&self, name: impl AsRef<[u8]>, token: Token, reason: &str) -> Result<Claim> {
         let request = v1::LockForceReleaseRequest { name: copy(name), token, reason: reason.to_owned() };
         if !reason.is_empty() {
@@ -129,8 +131,9 @@ impl Locks {
     }
 
     /// Sets a semaphore's number of permits, overriding the number in its claims. The setting stays
-    /// even while the semaphore has no claims. Use it to change a limit while clients run; owners
-    /// above a lower limit stay until they release. `None` removes the override.
+    /// even while the semaphore has no claims. Use this call to change the number while clients
+    /// run. If you lower the number, current owners keep their permits until they release them.
+    /// `None` removes the override.
     ///
     /// # Errors
     /// [`Error::Unknown`] if the outcome is unknown. Refusals: `LEVEL_TOO_LOW` before the cluster
@@ -148,7 +151,8 @@ impl Locks {
     }
 }
 
-/// Converts a release's failure. If a retry finds no claim, the first attempt may have released it.
+/// Converts a release's failure. If a retry finds no claim, an earlier attempt may have released
+/// the claim, so the outcome is unknown.
 fn release_error(failure: Failure) -> Error {
     match (failure.repeated, failure.error) {
         (true, Error::NotHeld { message, .. }) => Error::Unknown {

@@ -1,5 +1,5 @@
-//! The planted mistakes of watches. Only the simulation compiles this file, and each function
-//! changes nothing unless its mistake is enabled.
+//! Bugs that the simulation plants in watches on purpose. Only the simulation compiles this file. A
+//! function has no effect unless its bug is enabled.
 
 use ringfence_probes::{hit, marks, plant};
 

@@ -1,11 +1,12 @@
-//! The cluster's API, one method per call. Taking locks and joining elections is in `recipes`.
+//! The cluster's API, with one method per call. The code that takes locks and joins elections is in
+//! `recipes`.
 //!
-//! - Keys: [`Kv`] with its options and transactions, and the [`Watcher`], whose `follower` moves
-//!   from member to member.
+//! - Keys: [`Kv`] with its options and transactions, and the [`Watcher`], whose background task
+//!   (`follower`) switches to another member when a stream breaks.
 //! - Any client's claims and sessions: [`Locks`], [`Sessions`].
-//! - For operators: [`Cluster`], with [`Backup`], and [`Access`]: users, roles and rules.
+//! - For operators: [`Cluster`], with [`Backup`], and [`Access`] for users, roles and rules.
 //!
-//! `convert` turns the protocol's messages into `types`.
+//! `convert` turns the protocol's messages into the structs in `types`.
 
 mod access;
 mod backup;

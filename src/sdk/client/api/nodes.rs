@@ -15,12 +15,13 @@ const LEVEL_SUPERUSER: u32 = 4;
 
 impl Client {
     /// Replaces the ACL of a ZooKeeper node, regardless of what the current ACL allows, and returns
-    /// the number of nodes changed. With `recursive` it also changes all descendants. Requires an
-    /// admin.
+    /// the number of nodes changed. With `recursive`, the call also replaces the ACLs of all
+    /// descendants. The caller must be an admin.
     ///
     /// # Errors
     /// A refusal if the node doesn't exist, the ACL is invalid, or the cluster is below feature
-    /// level 4. After another error some nodes may have the ACL, and the call can be repeated.
+    /// level 4. After any other error, some nodes may already have the new ACL. It is safe to
+    /// repeat the call.
     pub async fn set_node_acl(&self, path: &str, acl: Vec<NodeAclEntry>, recursive: bool) -> Result<u64> {
         self.require_level(LEVEL_SUPERUSER, v1::Consistency::Linearizable.into()).await?;
         let plan = self.write("set ACL", Safety::Once);
@@ -30,13 +31,14 @@ impl Client {
 
 impl Session {
     /// Creates or overwrites nodes with their counters and times, in one revision, and returns how
-    /// many were missing or different. Give each path once, and parents before their children.
-    /// The cluster writes only while this session lives, and only for an admin.
+    /// many of the nodes were missing or different before. Give each path once, and parents before
+    /// their children. The cluster accepts the import only while this session is alive, and only
+    /// from an admin.
     ///
     /// # Errors
     /// [`Error::Unknown`](crate::Error::Unknown) if the nodes may still be written: close the
-    /// session before you import newer versions. A refusal if one of them can't be stored, or the
-    /// cluster is below feature level 3.
+    /// session before you import newer versions. A refusal if one of the nodes can't be stored, or
+    /// the cluster is below feature level 3.
     pub async fn import_nodes(&self, nodes: Vec<ImportedNode>) -> Result<u64> {
         let client = self.client();
         client.require_level(LEVEL_TREE, v1::Consistency::Linearizable.into()).await?;

@@ -60,7 +60,8 @@ impl Revisions {
         let greatest = match range.end_bound() {
             Bound::Unbounded => None,
             Bound::Included(greatest) => Some(*greatest),
-            // Saturating is safe: no key has revision 0, so the range still matches nothing.
+            // Saturating is safe: `..0` becomes `..=0`, which still matches nothing, because no key
+            // has revision 0.
             Bound::Excluded(above) => Some(above.saturating_sub(1)),
         };
         Self(least, greatest)
@@ -103,8 +104,8 @@ impl GetOptions {
         Self::new(KeySelector::from_key(key))
     }
 
-    /// The direct children of a path: `path/name`, with no further `/`. A child that has only
-    /// deeper keys is returned as one entry without a value.
+    /// The direct children of a path: `path/name`, with no further `/`. A child that isn't a key
+    /// itself, but has keys below it, is returned as one entry without a value.
     pub fn children(path: impl AsRef<[u8]>) -> Self {
         Self::new(KeySelector::children(path))
     }
@@ -138,7 +139,7 @@ impl GetOptions {
         self.freshness(Freshness::Stale { min_revision: 0 })
     }
 
-    /// Like [`GetOptions::stale`], but not older than this revision.
+    /// Like [`GetOptions::stale`], but the state that is read must have reached `min_revision`.
     pub fn min_revision(self, min_revision: Revision) -> Self {
         self.freshness(Freshness::Stale { min_revision })
     }
@@ -156,8 +157,8 @@ impl GetOptions {
     }
 
     /// Sorts by a field other than the key. The cluster then scans the whole range regardless of
-    /// the limit, and the result can't be paginated. Not with [`GetOptions::children`]. Needs
-    /// feature level 2.
+    /// the limit, and the result can't be paginated. This option can't be combined with
+    /// [`GetOptions::children`]. Needs feature level 2.
     ///
     /// ```
     /// use ringfence_client::{GetOptions, SortBy};
@@ -169,15 +170,16 @@ impl GetOptions {
         self
     }
 
-    /// Only keys that were created in these revisions: `100..`, `..=200`, `100..200`. The count
-    /// still includes the other keys. It can't be combined with [`GetOptions::children`]. Needs
-    /// feature level 2.
+    /// Returns only the keys that were created in a range of revisions, such as `100..`, `..=200`
+    /// or `100..200`. The result's `count` still includes the keys that were filtered out. This
+    /// option can't be combined with [`GetOptions::children`]. Needs feature level 2.
     pub fn created_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
         self.created = Revisions::new(revisions);
         self
     }
 
-    /// Only keys that were last changed in these revisions; see [`GetOptions::created_in`].
+    /// Returns only the keys that were last changed in these revisions; see
+    /// [`GetOptions::created_in`].
     pub fn modified_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
         self.modified = Revisions::new(revisions);
         self
@@ -255,14 +257,14 @@ impl PutOptions {
         self
     }
 
-    /// Keeps the value of an existing key, to change only its session. The value argument must be
-    /// empty. Needs feature level 2.
+    /// Keeps the value of an existing key, so that the put changes only the session that the key is
+    /// bound to. The value argument must be empty. Needs feature level 2.
     pub fn keep_value(mut self) -> Self {
         self.keep_value = true;
         self
     }
 
-    /// Keeps the session of an existing key. The key must exist. It can't be combined with
+    /// Keeps the session of an existing key. The key must exist. This option can't be combined with
     /// [`PutOptions::bind`]. Needs feature level 2.
     pub fn keep_session(mut self) -> Self {
         self.keep_session = true;
@@ -367,7 +369,7 @@ impl WatchOptions {
         self
     }
 
-    /// Delivers the current state first, then its changes. It can't be combined with
+    /// Delivers the current state first, then its changes. This option can't be combined with
     /// [`WatchOptions::from_revision`].
     pub fn snapshot(mut self) -> Self {
         self.snapshot = true;
@@ -392,8 +394,9 @@ impl WatchOptions {
         self
     }
 
-    /// Delivers [`crate::WatchItem::Progress`] at least this often while no key changes; 100 ms to
-    /// an hour. By default the watcher uses progress only internally, to resume.
+    /// Delivers [`crate::WatchItem::Progress`] at least this often while no key changes. The
+    /// interval is between 100 ms and an hour. Without this option, the watcher uses progress
+    /// reports only internally, to know where to resume.
     pub fn progress(mut self, interval: Duration) -> Self {
         self.progress = Some(interval);
         self

@@ -28,7 +28,7 @@ impl Sessions {
     /// One session and the keys bound to it.
     ///
     /// # Errors
-    /// [`Error::SessionLost`] if there is none with this id.
+    /// [`Error::SessionLost`] if no session has this id.
     pub async fn describe(&self, id: SessionId) -> Result<SessionDescription> {
         let (consistency, min_revision) = self.client.consistency();
         let request = v1::SessionDescribeRequest { session_id: id, consistency, min_revision };
@@ -40,8 +40,8 @@ impl Sessions {
         Ok(SessionDescription { session: session_info(session), keys: body.keys })
     }
 
-    /// Sessions with ids above `after` (0: from the beginning), in order, at most `limit` (1 to
-    /// 1000; 0 means 1000).
+    /// Lists the sessions whose ids are greater than `after`, in order. Pass 0 to start at the
+    /// beginning. `limit` caps the list's length (1 to 1000; 0 means 1000).
     ///
     /// # Errors
     /// The errors of any read.
@@ -55,7 +55,7 @@ impl Sessions {
     /// Closes any client's session. Returns the number of keys and claims deleted with it.
     ///
     /// # Errors
-    /// [`Error::SessionLost`] if there is none with this id.
+    /// [`Error::SessionLost`] if no session has this id.
     pub async fn close(&self, id: SessionId) -> Result<u64> {
         let request = v1::SessionCloseRequest { session_id: id };
         let plan = self.client.write("close session", Safety::Idempotent).about(id, 0);

@@ -1,4 +1,5 @@
-//! Transactions: comparisons select one of two lists of operations, which runs in one revision.
+//! Transactions: comparisons select one of two lists of operations, and that list runs in one
+//! revision.
 
 use bytes::Bytes;
 use ringfence_proto::v1;
@@ -9,9 +10,11 @@ use super::{
 };
 use crate::call::{Revision, SessionId, Token};
 
-/// A transaction. All comparisons must hold for `then`; otherwise `otherwise` is done. Either is
-/// done as a whole, in one revision. At most 128 comparisons, and 128 operations in each list, of
-/// which each may be [a transaction](Op::txn) again.
+/// A transaction. If all comparisons hold, the `then` operations run. If not, the `otherwise`
+/// operations run. The chosen list is applied atomically, in one revision.
+///
+/// A transaction has at most 128 comparisons, and at most 128 operations in each list. An operation
+/// may itself be [a transaction](Op::txn).
 ///
 /// ```
 /// use ringfence_client::{Compare, Op, Txn};
@@ -68,7 +71,7 @@ impl Txn {
         })
     }
 
-    /// Returns the session of the first put that binds its key to one.
+    /// Returns the session that the first put with a `bind` option names, if there is such a put.
     pub(super) fn bound(&self) -> Option<SessionId> {
         let mut ops = self.then.iter().chain(&self.otherwise);
         ops.find_map(|op| match op {
@@ -130,12 +133,14 @@ impl Compare {
         CompareNumber { key: copy(key), what: Operand::ModRevision }
     }
 
-    /// Compares how often the key was written since it was created; 0 for an absent key.
+    /// Compares the key's version, which is the number of writes since the key was created; 0 for
+    /// an absent key.
     pub fn version(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::Version }
     }
 
-    /// Compares the session the key is bound to; 0 for none and for an absent key.
+    /// Compares the id of the session that the key is bound to. The id is 0 if the key is unbound
+    /// or absent.
     pub fn session(key: impl AsRef<[u8]>) -> CompareNumber {
         CompareNumber { key: copy(key), what: Operand::Session }
     }
@@ -155,8 +160,9 @@ impl Compare {
         Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Operand::Holds(token) }
     }
 
-    /// Applies the comparison to every key with the named key as its prefix, or to an absent key if
-    /// there is none. At most 10000 keys. Needs feature level 2, as the next two methods do.
+    /// Treats the named key as a prefix, and applies the comparison to every key with that prefix,
+    /// at most 10000. If no key has the prefix, the comparison is evaluated as for an absent key.
+    /// Needs feature level 2, as do `each_below` and `each_from`.
     ///
     /// ```
     /// use ringfence_client::Compare;
@@ -285,8 +291,8 @@ pub enum Op {
     },
     /// Delete keys.
     Delete(DeleteOptions),
-    /// Read keys, including what earlier operations of the transaction wrote. The options must set
-    /// neither a revision nor a freshness.
+    /// Read keys, including what earlier operations of the transaction wrote. The options must not
+    /// set `at_revision` or `freshness`.
     Range(GetOptions),
     /// Run a nested transaction.
     Txn(Txn),
@@ -323,8 +329,9 @@ impl Op {
         Op::Range(options)
     }
 
-    /// Runs a nested transaction. Its comparisons, too, see the state before any write. At
-    /// most 16 deep, and 4096 comparisons and operations in all. Needs feature level 2.
+    /// Runs a nested transaction. Like the outer comparisons, the nested comparisons see the state
+    /// before any write. Transactions can be nested at most 16 deep, with at most 4096 comparisons
+    /// and operations in total. Needs feature level 2.
     ///
     /// ```
     /// use ringfence_client::{Compare, Op, Txn};

@@ -45,11 +45,12 @@ pub enum LockMode {
     /// One owner at a time.
     #[default]
     Exclusive,
-    /// Any number of shared owners at a time; none overtakes an exclusive claim that waits.
+    /// Any number of shared owners at a time. A shared claim never overtakes a waiting exclusive
+    /// claim.
     Shared,
     /// Up to this many owners at a time, 1 to 1048576. All claims of one name must give the same
-    /// number, unless a number was [set](crate::Locks::set_permits) for the name, which overrides
-    /// theirs.
+    /// number, unless [`set_permits`](crate::Locks::set_permits) has overridden the number for that
+    /// name.
     Semaphore(u32),
 }
 
@@ -63,7 +64,8 @@ pub struct Claim {
     pub key: Bytes,
     /// The session that the claim is bound to.
     pub session: SessionId,
-    /// Distinguishes several claims of one session on the same name. Empty if it has only one.
+    /// Distinguishes several claims of one session on the same name. Empty if the session has only
+    /// one such claim.
     pub suffix: Bytes,
     /// The fencing token.
     pub token: Token,
@@ -71,7 +73,8 @@ pub struct Claim {
     pub mode: LockMode,
     /// True if the claim owns the lock; false while it waits.
     pub owner: bool,
-    /// The candidate's published value, or a lock client's note for display.
+    /// In an election, the value that the candidate has published. For a lock, a note from the
+    /// client, for display.
     pub value: Bytes,
     /// A description of the client that opened the session, for display.
     pub session_owner: String,
@@ -122,17 +125,17 @@ pub struct LockSummary {
     pub waiting: u64,
 }
 
-/// A part of a list, and whether there is more.
+/// One page of a list.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Page<T> {
     /// The page's items, in order.
     pub items: Vec<T>,
-    /// More items follow. Ask again, starting after the last one.
+    /// Whether more items follow. To get them, ask again, starting after this page's last item.
     pub more: bool,
 }
 
-/// Whether a token is a current owner.
+/// The result of checking whether a token currently owns a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Validation {
@@ -142,7 +145,7 @@ pub struct Validation {
     pub current_token: Token,
 }
 
-/// An election at one moment.
+/// The state of an election at one revision.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct LeaderView {
@@ -167,7 +170,8 @@ pub struct SessionInfo {
     /// The time until the session expires, by the cluster's clock. That clock stops while there is
     /// no leader.
     pub remaining: Duration,
-    /// The leader's wall clock at opening, milliseconds since 1970. For display only.
+    /// The leader's wall clock when the session was opened, in milliseconds since 1970. For display
+    /// only.
     pub opened_wall_ms: u64,
     /// The number of keys bound to the session, including claims.
     pub keys: u64,
@@ -191,7 +195,8 @@ pub struct RangeResult {
     pub revision: Revision,
     /// The entries.
     pub kvs: Vec<KeyValue>,
-    /// The range has more keys. Ask again, starting after the last one.
+    /// Whether the range has more keys. To get them, ask again, starting after the last key in
+    /// `kvs`.
     pub more: bool,
     /// The number of keys in the whole range, regardless of the limit.
     pub count: u64,
@@ -267,8 +272,8 @@ pub struct History {
 pub struct Event {
     /// Put or deletion.
     pub kind: EventKind,
-    /// The new version. For a deletion, it holds the key, and the deletion's revision as
-    /// `mod_revision`.
+    /// The key's new version. For a deletion, only `key` and `mod_revision` are meaningful:
+    /// `mod_revision` is the revision of the deletion.
     pub kv: KeyValue,
     /// The previous version, if it was requested and hasn't been compacted.
     pub prev: Option<KeyValue>,
@@ -290,7 +295,7 @@ pub enum WatchItem {
     /// A part of the current state.
     Snapshot {
         /// Whether this is the first part. If so, discard all earlier items: a snapshot starts over
-        /// if the connection breaks during it.
+        /// if the connection breaks before the last part.
         first: bool,
         /// Whether this is the last part.
         complete: bool,
@@ -312,9 +317,9 @@ pub enum WatchItem {
 pub struct Member {
     /// The member's node id.
     pub id: u64,
-    /// `host:port` for clients.
+    /// The `host:port` that clients connect to.
     pub client_address: String,
-    /// `host:port` for members.
+    /// The `host:port` that other members connect to.
     pub peer_address: String,
     /// True for a voter, false for a learner.
     pub voter: bool,
@@ -350,8 +355,8 @@ pub struct ClusterStatus {
     pub revision: Revision,
     /// The status that each member reports.
     pub members: Vec<MemberStatus>,
-    /// How to rescue the data, if a majority of the voters has lost theirs. The cluster then
-    /// doesn't recover by itself.
+    /// Instructions for rescuing the cluster. Set only if a majority of the voters have lost their
+    /// data, because the cluster can't recover from that by itself.
     pub rescue: Option<String>,
 }
 
@@ -365,7 +370,7 @@ pub struct MemberStatus {
     pub reachable: bool,
     /// Why the member didn't answer.
     pub error: String,
-    /// The leader that the member follows; its own id if it leads.
+    /// The leader that the member follows; the member's own id if it is the leader.
     pub leader: Option<u64>,
     /// The member's Raft term.
     pub term: u64,
@@ -383,28 +388,29 @@ pub struct MemberStatus {
     pub revision: Revision,
     /// History is compacted up to this revision.
     pub compacted_revision: Revision,
-    /// Keys, claims included.
+    /// The number of keys, including claims.
     pub keys: u64,
     /// The number of sessions.
     pub sessions: u64,
     /// The number of locks and elections that have claims.
     pub queues: u64,
-    /// Bytes of keys and values, all versions.
+    /// The size of all keys and values in bytes, including old versions.
     pub state_bytes: u64,
-    /// Approximate bytes of memory that the changes after the compacted revision take.
+    /// Approximate memory in bytes that the history uses, which is all changes after the compacted
+    /// revision.
     pub history_bytes: u64,
     /// Bytes on disk.
     pub disk_bytes: u64,
     /// Free bytes on the disk that holds the member's data.
     pub disk_free_bytes: u64,
-    /// Free space is below the configured reserve. The member takes no writes and doesn't lead
-    /// until space is freed.
+    /// Whether free disk space is below the configured reserve. If so, the member accepts no writes
+    /// and doesn't lead until space is freed.
     pub disk_full: bool,
     /// The member's disk is stalled, or recently was. The member doesn't stand for election, and
     /// doesn't lead during the stall.
     pub disk_stalled: bool,
-    /// A sentence that says why the member doesn't take part yet: the cluster isn't founded, or the
-    /// member lost its disk and must first receive all data.
+    /// A sentence that says why the member doesn't take part in the cluster yet. Either the cluster
+    /// hasn't been founded, or the member lost its disk and must first receive all data.
     pub waits_for: Option<String>,
     /// The server's version.
     pub version: String,
@@ -421,16 +427,17 @@ pub struct MemberStatus {
     /// Whether the member has applied everything that was committed before it started. Always true
     /// for older releases, which don't report it.
     pub caught_up: bool,
-    /// Approximate bytes of memory that keys, claims and sessions take.
+    /// Approximate memory in bytes that keys, claims and sessions use.
     pub state_memory_bytes: u64,
     /// This member's limit for `state_memory_bytes`; 0 if it reports none.
     pub state_bytes_limit: u64,
-    /// The lowest of all members' limits, beyond which new keys are refused; 0 if none is known.
+    /// The lowest `state_bytes_limit` of all members; 0 if none is known. Once the state exceeds
+    /// this size, the cluster refuses new keys.
     pub state_bytes_max: u64,
-    /// The member that has the limit `state_bytes_max`.
+    /// The id of the member whose limit determines `state_bytes_max`.
     pub state_bytes_max_of: Option<u64>,
-    /// The callers that this member refused in the last minute for exceeding a per-caller limit,
-    /// each with that limit.
+    /// The callers that this member refused in the last minute for exceeding a per-caller limit.
+    /// Each entry names the caller and the limit.
     pub bounded: Vec<String>,
     /// When the certificate of the member's client port expires, milliseconds since 1970; `None`
     /// without TLS.

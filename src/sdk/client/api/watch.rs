@@ -25,16 +25,16 @@ use crate::{
     session::Client,
 };
 
-/// Maximum number of unread items. Beyond it the client stops reading the stream, and the server
-/// waits.
+/// Maximum number of unread items. When this many are waiting, the client stops reading the stream,
+/// and the server waits.
 const ITEMS_WAITING_MAX: usize = 16;
 
-/// A stream of changes that resumes by itself over lost connections and members, with no event lost
-/// or duplicated. From [`Client::watch`](crate::Client::watch). Also a [`futures::Stream`].
-/// Dropping it ends the watch.
+/// A stream of changes that resumes by itself after a connection or a member fails. No event is
+/// lost or duplicated. From [`Client::watch`](crate::Client::watch). Also a [`futures::Stream`].
+/// Dropping the watcher ends the watch.
 ///
-/// Each watch has a stream of its own on a connection shared by many; one that isn't read holds up
-/// only itself.
+/// Watches share a connection, but each has its own stream, so a watch that isn't read doesn't
+/// delay other watches.
 #[derive(Debug)]
 pub struct Watcher {
     items: mpsc::Receiver<Result<Step>>,
@@ -81,24 +81,26 @@ impl Watcher {
     /// outages. Cancel safe: nothing is lost when the future is dropped.
     ///
     /// # Errors
-    /// [`Error::Compacted`] if history from the resume point was compacted, or [`Error::TooSlow`]
-    /// if that happened because the caller read too slowly. A watch that began with a snapshot
-    /// starts over with a new snapshot instead. Refusals. Any error ends the watch.
+    /// [`Error::Compacted`] if the history that the watch needs in order to resume was compacted,
+    /// or [`Error::TooSlow`] if the watch fell that far behind because the caller read too slowly.
+    /// In both cases, a watch that began with a snapshot doesn't fail, but starts over with a new
+    /// snapshot. The cluster may also refuse the watch. Any error ends the watch.
     pub async fn next(&mut self) -> Option<Result<WatchItem>> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
-    /// The revision at which a new watch would resume this one: all earlier events were delivered.
-    /// It is 0 until a snapshot is complete.
+    /// The revision at which a new watch must start in order to continue this watch. All events of
+    /// earlier revisions were delivered. Returns 0 while a snapshot is incomplete.
     pub fn next_revision(&self) -> Revision {
         self.next
     }
 
-    /// Asks the member how far the watch has come, without waiting for its next regular report.
-    /// From this call on, the watcher yields [`WatchItem::Progress`].
+    /// Asks the member for a progress report now, ahead of the next regular report. From this call
+    /// on, the watcher yields [`WatchItem::Progress`].
     ///
-    /// A member that has events to send sends those instead, and a member that lags reports an
-    /// earlier revision. Ask again until [`Watcher::next_revision`] is past the one you need.
+    /// A member that has events to send sends the events instead of a report, and a member that
+    /// lags reports an earlier revision. Ask again until [`Watcher::next_revision`] is past the
+    /// revision that you need.
     pub fn request_progress(&self) {
         self.progress.store(true, Ordering::Relaxed);
         self.signals.wants_progress.notify_one();

@@ -54,8 +54,8 @@ pub(crate) struct Attempt {
 }
 
 impl Dispatcher {
-    /// Makes a call, with as many attempts as are safe and the deadline allows. `request` builds
-    /// each request from the attempt's number, which starts at 1.
+    /// Makes a call, and retries it as long as that is safe and the deadline allows. `request`
+    /// builds each request from the attempt's number, which starts at 1.
     pub(crate) async fn call<Q: UnaryRequest>(
         self: &Arc<Self>,
         plan: Plan,
@@ -101,8 +101,8 @@ impl Dispatcher {
                     let header = body.header().copied();
                     match self.heard(&address, header).await {
                         Ok(_) => return Ok(Answer { body, sent }),
-                        // Report an unknown outcome: another cluster applied the write, and the
-                        // client may move there later.
+                        // Report the outcome as unknown, not as "not applied": a different cluster
+                        // has applied the write, and the client may move to that cluster later.
                         Err(trouble) if plan.safety == Safety::Once => Verdict::Unknown(trouble),
                         Err(trouble) => Verdict::NotDone(trouble),
                     }
@@ -114,9 +114,10 @@ impl Dispatcher {
         }
     }
 
-    /// Checks that a member is alive before a write that can't be retried. A hung member still
-    /// accepts requests, which would leave the outcome unknown. So a member that hasn't answered
-    /// recently must first answer a read; otherwise the client tries another.
+    /// Checks that a member is alive before sending it a write that can't be retried. A hung member
+    /// accepts the write but never answers, which would leave the outcome unknown. So a member that
+    /// hasn't answered recently must first answer a read. If it doesn't, the client tries another
+    /// member.
     async fn is_alive(self: &Arc<Self>, address: &Address, patience: Duration) -> Result<(), Verdict> {
         if self.answered_within(address, ALIVE_MAX) {
             return Ok(());
@@ -147,7 +148,7 @@ struct Attempts<'a> {
     begun: Instant,
     backoff: Backoff,
     made: u32,
-    /// Members asked in this round.
+    /// The members that were already tried in this round. A round tries each member once.
     tried: Vec<Address>,
     /// The pause that is due before the next attempt.
     pause: Option<Duration>,
@@ -201,8 +202,8 @@ impl<'a> Attempts<'a> {
             self.tried.clear();
             next = self.dispatcher.pick(self.plan.toward, &self.tried);
         }
-        // Start no attempt just before the deadline, which would cut it short and turn "certainly
-        // not applied" into "unknown".
+        // Don't start an attempt just before the deadline. The deadline would cut the attempt
+        // short, and the call's outcome would change from "certainly not applied" to "unknown".
         let reserve = if self.unknown { Duration::ZERO } else { self.plan.reserve(self.begun) };
         if Instant::now() + reserve >= self.plan.deadline {
             return None;
@@ -237,7 +238,7 @@ impl<'a> Attempts<'a> {
         Ok(())
     }
 
-    /// Tells the simulation of an attempt without an answer.
+    /// Reports to the simulation that an attempt got no answer.
     #[cfg(madsim)]
     fn note_lost_answer(&self) {
         let Plan { what, safety, subject, .. } = self.plan;
@@ -281,7 +282,8 @@ mod tests {
         wire::{Dialer, Traces},
     };
 
-    /// The only member takes 40 ms to refuse, so some of the deadlines expire during an attempt.
+    /// The cluster's only member takes 40 ms to refuse a write, so some of the tested deadlines
+    /// expire during an attempt.
     #[tokio::test(start_paused = true)]
     async fn a_write_that_is_always_refused_never_ends_as_unknown() {
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

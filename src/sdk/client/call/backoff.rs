@@ -1,5 +1,5 @@
 //! Pauses between attempts: exponential, with jitter, so that clients that failed together don't
-//! come back together.
+//! retry together.
 
 use std::time::Duration;
 
@@ -36,7 +36,8 @@ impl Backoff {
         Self { next: min, min, max: policy.pause_max.max(min) }
     }
 
-    /// Returns the next pause before jitter, and doubles the one after it.
+    /// Returns the length of the next pause before jitter, and doubles the length for the following
+    /// pause.
     pub(crate) fn ceiling(&mut self) -> Duration {
         let now = self.next;
         self.next = (self.next * 2).min(self.max);

@@ -1,8 +1,9 @@
 //! Which cluster a client belongs to.
 //!
-//! Two clusters can answer at a client's addresses: a member that lost its disk may found a second
-//! one, and a restore makes a new one. A client binds to the first cluster that has had a leader,
-//! and skips the members of others. `discovery` decides when it moves.
+//! Two clusters can answer at a client's addresses: a member that lost its disk may start a second
+//! cluster, and a restore creates a new cluster. A client binds to the first cluster that answers
+//! and has had a leader. From then on, the client skips members of other clusters. `discovery`
+//! decides when the client moves to another cluster.
 
 use ringfence_proto::v1;
 
@@ -11,7 +12,8 @@ use ringfence_proto::v1;
 struct Identity {
     /// A hash of the cluster's name.
     name: u64,
-    /// The instance id; 0 from old members, and from members that haven't applied it yet.
+    /// The cluster's instance id. Members of old releases send 0, and so do members that haven't
+    /// yet applied the log entry with the id.
     instance: u64,
 }
 
@@ -26,7 +28,8 @@ impl Identity {
 pub(crate) enum Origin {
     /// The client's cluster.
     Own,
-    /// A member without an instance id, such as one that waits with an empty disk.
+    /// Unknown, because the member sent no instance id. For example, it may have an empty disk and
+    /// be waiting to join.
     Unproven,
     /// Another cluster of the same name.
     OtherInstance,
@@ -49,7 +52,8 @@ pub(super) struct Binding {
 }
 
 impl Binding {
-    /// Classifies an answer. The first one from a cluster that has had a leader binds the client.
+    /// Determines which cluster an answer comes from. The client binds to the first cluster that
+    /// answers and has had a leader.
     pub(super) fn origin(&mut self, header: Option<&v1::ResponseHeader>) -> Origin {
         let Some(header) = header.filter(|header| header.cluster_id != 0) else { return Origin::Unproven };
         let seen = Identity::of(header);
@@ -59,8 +63,8 @@ impl Binding {
         match &mut self.own {
             None => Origin::Unproven,
             Some(own) if own.name != seen.name => Origin::OtherName,
-            // Adopt the instance id if none is known yet: an upgraded cluster gets its id while
-            // clients use it.
+            // Adopt the instance id if none is known yet: a cluster that is upgraded from an old
+            // release gets its id while clients are already bound to it.
             Some(own) if own.instance == 0 || own.instance == seen.instance => {
                 own.instance = seen.instance;
                 Origin::Own

@@ -1,13 +1,13 @@
-//! The cause that an error names after several attempts have failed.
+//! Chooses which failure to report when several attempts of a call have failed.
 
 use super::verdict::Trouble;
 use crate::wire::Address;
 
 /// The failure that best explains why a call failed.
 ///
-/// The latest failure wins, with one exception. Each round tries unreachable members last, and
-/// their "no connection" must not hide the response of a member that is up, which may name the real
-/// problem.
+/// This is the latest failure, except that a failure to connect never replaces another member's
+/// response. Each round tries unreachable members last, so their "no connection" would otherwise
+/// hide a response that names the real problem.
 #[derive(Debug, Default)]
 pub(crate) struct Cause(Option<(Address, Trouble)>);
 

@@ -1,8 +1,8 @@
 //! The clock that measures leases.
 //!
 //! The ordinary monotonic clock stops while a machine is suspended, but the cluster's clock
-//! doesn't. If the system has a clock that runs during suspension, a moment records both clocks,
-//! and the one that has advanced further counts.
+//! doesn't. If the system has a clock that runs during suspension, a `Moment` records both local
+//! clocks. Elapsed time is then taken from the clock that has advanced further.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ impl Moment {
         Self { instant: self.instant + duration, since_boot: self.since_boot + duration }
     }
 
-    /// Time from `now` until this moment: the smaller of the two clocks' results.
+    /// Time from `now` until this moment: each clock gives a duration, and the shorter duration is
+    /// returned.
     pub(crate) fn left(self, now: Moment) -> Duration {
         let by_boot = self.since_boot.saturating_sub(now.since_boot);
         // In the simulation, `instant` is the true time, which a client with a drifting clock can't
@@ -38,7 +39,7 @@ impl Moment {
         by_instant.min(by_boot)
     }
 
-    /// Whether this moment is later than `other`, by the timers' clock.
+    /// Whether this moment is later than `other`, according to the monotonic clock.
     pub(crate) fn is_after(self, other: Moment) -> bool {
         self.instant > other.instant
     }
@@ -52,7 +53,7 @@ fn since_boot() -> Duration {
     Duration::new(seconds, nanoseconds)
 }
 
-/// In simulation, a clock whose rate may differ from true time's.
+/// In the simulation, reads a clock that may run faster or slower than true time.
 #[cfg(madsim)]
 fn since_boot() -> Duration {
     Duration::from_nanos(ringfence_probes::hooks::local_ns())

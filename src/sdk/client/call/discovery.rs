@@ -1,8 +1,8 @@
 //! Finds the leader, and the cluster that each member belongs to.
 //!
-//! A client moves to another cluster only if that one has a leader and no member of its own
-//! answers, as after a restore. Its sessions are then renewed at once, so holders learn whether
-//! their locks exist there.
+//! A client moves to another cluster only if that cluster has a leader and no member of the
+//! client's current cluster answers. This happens after a restore. The client then renews its
+//! sessions at once, so that lock holders learn whether their locks exist in the new cluster.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,18 +24,19 @@ use crate::wire::{Address, HasHeader, NO_ANSWER};
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
 /// How long a member may take to describe its cluster.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// The delay before the search also asks the next member, so that the timeouts of dead members
-/// overlap.
+/// How long the search for the leader waits for one member before it also asks the next.
+/// Overlapping the requests keeps the timeouts of dead members from adding up.
 const HEDGE_DELAY: Duration = Duration::from_millis(200);
-/// How long a survey waits for each member. After that, a silent member no longer keeps the client
-/// from moving to another cluster.
+/// How long `survey` waits for each member's answer. A member that stays silent this long doesn't
+/// keep the client from moving to another cluster.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The client assumes that a member isn't replaced within this time of its last answer.
+/// For this long after a member's last answer, the client assumes that the same cluster is still at
+/// that address.
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
 
 impl Dispatcher {
-    /// Records a response. Fails if it comes from another cluster and the client doesn't move
-    /// there.
+    /// Records a response. Fails if the response comes from another cluster, unless the client
+    /// moves to that cluster.
     pub(crate) async fn heard(
         self: &Arc<Self>,
         address: &Address,
@@ -55,8 +56,9 @@ impl Dispatcher {
         Ok(origin)
     }
 
-    /// Checks that the client may send a request to this member. If the member last answered for
-    /// another cluster, this surveys all members, and fails if that is still so.
+    /// Checks that the client may send a request to this member. If the member's last answer came
+    /// from another cluster, this first surveys all members. The check fails if the member is still
+    /// outside the client's cluster afterwards.
     pub(crate) async fn admit(&self, address: &Address) -> Result<(), Trouble> {
         if self.is_foreign(address) {
             Box::pin(self.survey()).await;
@@ -86,7 +88,7 @@ impl Dispatcher {
     }
 
     /// Asks all members at once. Moves the client to another cluster if that cluster has a leader
-    /// and no member of the client's own answers.
+    /// and no member of the client's current cluster answers.
     async fn survey(&self) {
         let moves = self.moves();
         let ask = |address: Address| async move {
@@ -104,8 +106,9 @@ impl Dispatcher {
                 }
                 Origin::Unproven => false,
                 Origin::OtherInstance => true,
-                // Follow a cluster of another name only if it has replaced ours at this address. A
-                // stray endpoint, such as a test cluster's, must never take over.
+                // Move to a cluster with a different name only if that cluster has replaced the
+                // client's own at this address. A stray endpoint, such as a test cluster's, must
+                // never attract the client.
                 Origin::OtherName => self.was_own(&address),
             };
             if may_succeed && answer.leader != 0 {
@@ -159,8 +162,8 @@ impl Dispatcher {
         }
     }
 
-    /// Asks a member about its cluster, and notes the result. Returns whether it knows a leader, or
-    /// `None` if it fails or belongs to another cluster.
+    /// Asks a member about its cluster, and notes the result. Returns whether the member knows a
+    /// leader, or `None` if the member fails to answer or belongs to another cluster.
     pub(super) async fn probe(&self, address: &Address, consistency: Consistency, time: Duration) -> Option<bool> {
         let Ok(answer) = self.ask_members(address, consistency, time).await else {
             self.rest(address);

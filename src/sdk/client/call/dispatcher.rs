@@ -1,4 +1,5 @@
-//! The connections and the routing state that a client's clones and background tasks share.
+//! The connections and the routing state. All clones of a client, and its background tasks, share
+//! them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -21,12 +22,12 @@ use crate::wire::{Address, Dialer, Member, Pool};
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
     pool: Arc<Pool>,
-    /// Wakes the renewer when the client has moved to another cluster.
+    /// Wakes the task that renews sessions, when the client has moved to another cluster.
     pub(crate) moved: Notify,
     pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
     pub(super) refresh: Mutex<Refresh>,
     router: Mutex<Router>,
-    /// Lock order: take this before `router`.
+    /// Lock order: lock this mutex before `router`.
     binding: Mutex<Binding>,
     /// The client uses only the configured endpoints, and ignores discovered members.
     skips_discovery: bool,
@@ -98,7 +99,7 @@ impl Dispatcher {
         self.router.lock().answered_within(address, time, Instant::now())
     }
 
-    /// Notes that a member has answered, and returns which cluster it belongs to.
+    /// Records that a member has answered, and returns which cluster the member belongs to.
     pub(super) fn note(&self, address: &Address, header: Option<&v1::ResponseHeader>) -> Origin {
         let mut binding = self.binding.lock();
         let origin = binding.origin(header);

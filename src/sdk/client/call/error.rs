@@ -26,26 +26,28 @@ pub enum Error {
         /// The TLS failure at the last member tried, and how to fix it.
         message: String,
     },
-    /// The connection broke or the deadline passed after a write was sent. The write may have been
-    /// applied, may be applied later, or never. Read the state before you retry, or write through
-    /// [`Session::kv`](crate::Session::kv), where a retry has one effect.
+    /// The connection broke or the deadline passed after a write was sent. The write may already be
+    /// applied, may be applied later, or may never be applied. Read the state before you retry, or
+    /// write through [`Session::kv`](crate::Session::kv), which applies a write only once even if
+    /// it is retried.
     #[error("it is not known whether the write was done, check before repeating it: {message}")]
     Unknown {
         /// The last failure.
         message: String,
     },
-    /// The write was applied once, but its response was lost, and was too large for the cluster to
-    /// keep for a retry. Read the result; don't repeat the write. Only writes through
-    /// [`Session::kv`](crate::Session::kv) that ask for many previous values can fail this way.
+    /// The write was applied once, but its response was lost. The cluster can't resend the
+    /// response, because it was too large to store. Read the result; don't repeat the write. Only
+    /// writes through [`Session::kv`](crate::Session::kv) that ask for many previous values can
+    /// fail this way.
     #[error("the write was done, by revision {revision}, and its answer was too large to be kept: read the result")]
     AnswerLost {
         /// The state's revision after the write; 0 if unknown.
         revision: Revision,
-        /// All comparisons held, if it was a transaction; true otherwise.
+        /// For a transaction, whether all comparisons held. Always true for other writes.
         succeeded: bool,
     },
-    /// A read got no answer in time, or a wait ended while others held the lock, and its claim was
-    /// withdrawn.
+    /// A read got no answer in time, or a wait for a lock timed out. In the second case, the
+    /// waiting claim was withdrawn.
     ///
     /// Nothing was changed permanently: try again, with more time.
     #[error("out of time, try again or allow more time: {message}")]
@@ -67,7 +69,7 @@ pub enum Error {
         message: String,
     },
     /// The claim was released, is still waiting, or belongs to another session. Stop the work that
-    /// it protects.
+    /// the claim protects.
     #[error("the claim with token {token} is not held: {message}")]
     NotHeld {
         /// The claim's token; 0 if it never got one.
@@ -96,8 +98,8 @@ pub enum Error {
     /// The cluster understood the request and refuses it: change the request.
     #[error("refused, {reason}: {message}")]
     Refused {
-        /// Upper-case name of the reason, such as `LIMIT_EXCEEDED`; they are listed with each call
-        /// in the protocol.
+        /// The reason's upper-case name, such as `LIMIT_EXCEEDED`. The protocol definition lists
+        /// the possible reasons for each call.
         reason: String,
         /// A human-readable message.
         message: String,
@@ -113,7 +115,8 @@ pub enum Error {
         /// Names the argument and the problem.
         message: String,
     },
-    /// The client doesn't understand a member's response: their versions are incompatible.
+    /// The client doesn't understand a member's response: the client's and the member's versions
+    /// are incompatible.
     #[error("unexpected answer: {message}")]
     Protocol {
         /// Describes the unexpected response.
@@ -127,8 +130,9 @@ impl Error {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })
     }
 
-    /// A short name of the kind, for programs' logs and exit codes: `unavailable`, `unknown`,
-    /// `timeout`, …, and for [`Error::Refused`] the reason itself.
+    /// Returns a short name for the kind of error, such as `unavailable`, `unknown` or `timeout`,
+    /// for use in logs and to choose exit codes. For [`Error::Refused`], the name is the refusal's
+    /// reason.
     pub fn kind(&self) -> &str {
         match self {
             Error::Unavailable { .. } => "unavailable",

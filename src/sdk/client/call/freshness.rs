@@ -12,8 +12,8 @@ pub enum Freshness {
     /// quorum.
     #[default]
     Linearizable,
-    /// Reads the member's locally applied state, which may be old, but is at least at
-    /// `min_revision` (0: any). Costs one local lookup.
+    /// Reads the member's locally applied state, which may be out of date, but has reached at least
+    /// `min_revision` (0 means no minimum). Costs one local lookup.
     Stale {
         /// The member waits until it has applied this revision.
         min_revision: Revision,

@@ -1,9 +1,10 @@
 //! Health checks for calls that stay open.
 //!
 //! A wait or a watch may be open on a member that hangs or is partitioned, and the call itself
-//! shows no sign of that. So the client regularly sends that member a read that needs a quorum. All
-//! calls of a client share the results. The client leaves a member only if another one passes the
-//! check, so waits stay in place while the cluster has no leader.
+//! shows no sign of that. So the client regularly checks that member with a read that needs a
+//! quorum. All of a client's open calls share the results. If a member fails the check, calls move
+//! away from it only if another member passes. So no call moves while the whole cluster has no
+//! leader.
 
 use std::time::Duration;
 

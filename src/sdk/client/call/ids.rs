@@ -1,7 +1,7 @@
 //! The types of revisions, fencing tokens and session ids.
 
-/// A count of changes of the whole keyspace: every committed change takes the next. 0 is the empty
-/// keyspace.
+/// The number of a change to the keyspace. Each committed change gets the next number. Revision 0
+/// is the empty keyspace.
 pub type Revision = u64;
 
 /// A claim's fencing token: the revision in which the claim was made. Greater than every token

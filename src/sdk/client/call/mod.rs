@@ -1,10 +1,10 @@
 //! Routes and retries a call until it has a response or an error.
 //!
 //! The `router` tracks the members and picks one. [`Dispatcher`] shares that state among all calls.
-//! `attempts` retries on other members if that is safe. `verdict` classifies each failed attempt,
-//! and `cause` picks the failure that the error reports. `health` checks members on which a call
-//! stays open. `binding` distinguishes the client's cluster from others, and `discovery` finds the
-//! leader, or the cluster's successor after a restore.
+//! The module `attempts` retries a call on other members if that is safe. `verdict` classifies each
+//! failed attempt, and `cause` picks the failure that the error reports. `health` monitors the
+//! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
+//! and `discovery` finds the leader, and after a restore finds the new cluster.
 
 mod attempts;
 mod backoff;

@@ -6,13 +6,13 @@ use tokio::time::Instant;
 
 use super::{router::Toward, verdict::Subject};
 
-/// The timeout of a retryable call's first attempt: about as long as a leader election. It doubles
-/// with each attempt up to `ATTEMPT_MAX`, so the client soon leaves a hung member but gives a slow
-/// one time.
+/// The timeout of a retryable call's first attempt: about as long as a leader election. The timeout
+/// doubles with each attempt, up to `ATTEMPT_MAX`. So the client gives up quickly on a hung member,
+/// but a slow member eventually gets enough time.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(4);
-/// The minimum time that a call gets for an answer. With less, it would mistake a healthy cluster
-/// for an outage.
+/// The minimum time that a call gets for an answer. With less time, the call could report an outage
+/// although the cluster is healthy.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(2);
 /// The maximum that [`Plan::reserve`] returns.
 const RESERVE_MAX: Duration = Duration::from_millis(250);
@@ -38,7 +38,8 @@ pub(crate) struct Plan {
     pub(crate) safety: Safety,
     pub(crate) toward: Toward,
     pub(crate) deadline: Instant,
-    /// After this time, the call starts no new round over the members.
+    /// After this time, the call doesn't start another round of attempts. A round tries each member
+    /// once.
     pub(crate) last_round: Instant,
     pub(crate) subject: Subject,
 }
@@ -59,8 +60,9 @@ impl Plan {
         Self { what, safety, toward: Toward::Leader, deadline, last_round: deadline, subject: Subject::default() }
     }
 
-    /// Shortens the call's deadline to fit a wait that has `left` to go. The call still gets
-    /// `ANSWER_TIME_MIN`, so that the cluster can answer once.
+    /// Shortens the deadline of a call that is part of a longer wait. `left` is the time that
+    /// remains of that wait. The call still gets at least `ANSWER_TIME_MIN`, so that the cluster
+    /// can answer once.
     pub(crate) fn within(mut self, left: Option<Duration>) -> Self {
         let now = Instant::now();
         if let Some(left) = left.filter(|left| *left < self.deadline.saturating_duration_since(now)) {
@@ -75,7 +77,7 @@ impl Plan {
         self
     }
 
-    /// The timeout of this attempt. Numbers start at 1.
+    /// The timeout of the attempt with this `number`. The first attempt has number 1.
     pub(super) fn attempt_timeout(&self, number: u32, now: Instant) -> Duration {
         match self.safety {
             Safety::Once => self.deadline.saturating_duration_since(now),
@@ -83,8 +85,8 @@ impl Plan {
         }
     }
 
-    /// Returns the time before the deadline in which no attempt starts, because a response would
-    /// probably come too late.
+    /// Returns how long before the deadline the call stops starting attempts. The response to a
+    /// later attempt would probably come too late.
     pub(super) fn reserve(&self, begun: Instant) -> Duration {
         (self.deadline.saturating_duration_since(begun) / 10).min(RESERVE_MAX)
     }

@@ -1,5 +1,6 @@
-//! The client's only source of random numbers, so that simulations are reproducible. In simulation
-//! they come from the run's seed, never from a thread-local generator that outlives the run.
+//! The client's only source of random numbers, so that simulations are reproducible. In the
+//! simulation, the numbers come from the run's seed, never from a thread-local generator that
+//! outlives the run.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub(crate) fn random_below(end: usize) -> usize {
 /// Returns 50–100 % of a pause at random, so that clients that failed together don't retry
 /// together.
 pub(crate) fn jitter(whole: Duration) -> Duration {
-    // 53 random bits, an `f64`'s precision, as a fraction of 1.
+    // Take 53 random bits, which is the precision of an `f64`, and scale them to between 0 and 1.
     let part = (random_number() >> 11) as f64 / (1u64 << 53) as f64;
     whole.mul_f64(0.5 + part / 2.0)
 }

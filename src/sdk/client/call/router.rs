@@ -5,10 +5,10 @@
 //! - Writes go to the leader if it is known. Reads stay with one member, the client's home, so that
 //!   a client holds few connections and its reads don't jump between members. Each client picks its
 //!   home at random.
-//! - After a failure the router avoids a member for a time that doubles with each failure. If it is
-//!   avoiding all members, it picks the one whose time ends first.
-//! - A member of another cluster comes last.
-//! - If members name different leaders, the higher term wins.
+//! - The router avoids a failed member for a period that doubles with each failure. If all members
+//!   are being avoided, the router picks the member whose period ends first.
+//! - A member of another cluster is tried last.
+//! - If members name different leaders, the router believes the member with the higher Raft term.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub(crate) enum Toward {
 #[derive(Clone, Debug)]
 struct Node {
     address: Address,
-    /// A configured endpoint. The router never removes it.
+    /// Whether the address is a configured endpoint. The router never removes such an address.
     seed: bool,
     failures: u32,
     rests_until: Option<Instant>,
@@ -38,7 +38,7 @@ struct Node {
     heard: Option<Instant>,
     /// The member's last response came from another cluster.
     foreign: bool,
-    /// A member of the client's cluster has been at this address.
+    /// Whether a member of the client's cluster has ever answered at this address.
     was_own: bool,
 }
 
@@ -86,7 +86,7 @@ impl Router {
         next.map(|node| node.address.clone())
     }
 
-    /// Records that the member answered, and which cluster its header shows.
+    /// Records that the member answered, and which cluster the answer came from.
     pub(crate) fn answered_from(&mut self, address: &Address, origin: Origin, now: Instant) {
         let Some(node) = self.node(address) else { return };
         node.foreign = origin.is_foreign();
@@ -102,7 +102,8 @@ impl Router {
         self.nodes.iter().any(|node| node.was_own && node.address == *address)
     }
 
-    /// Forgets the leader and the term after a move to another cluster, whose terms are unrelated.
+    /// Forgets the leader and the Raft term. Called after a move to another cluster, because terms
+    /// of different clusters can't be compared.
     pub(crate) fn forget_cluster(&mut self) {
         (self.leader, self.term) = (None, 0);
         for node in &mut self.nodes {
@@ -157,7 +158,8 @@ impl Router {
         self.leader = None;
     }
 
-    /// Updates the members and the leader from a member's report, unless its term is older.
+    /// Updates the members and the leader from a member's report, unless the report's term is older
+    /// than the known term.
     pub(crate) fn learn(&mut self, term: u64, members: Vec<Address>, leader: Option<Address>) {
         if term < self.term || members.is_empty() {
             return;
@@ -172,8 +174,8 @@ impl Router {
             }
         }
         self.home = self.nodes.iter().position(|node| Some(&node.address) == home.as_ref()).unwrap_or(0);
-        // The client's cluster names this address as its leader, so the address no longer belongs
-        // to another cluster.
+        // The client's cluster says that its leader is at this address, so stop treating the
+        // address as part of another cluster.
         if let Some(node) = leader.as_ref().and_then(|leader| self.node(leader)) {
             node.foreign = false;
         }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::wire::{Address, describe, is_unsent, is_untrusted, wants_tls};
 
-/// The session and token of a call, for errors that name them.
+/// The session and the token that a call refers to. They are used to build the call's errors.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Subject {
     pub(crate) session: SessionId,
@@ -53,8 +53,8 @@ pub(crate) struct Trouble {
     pub(crate) leader: Option<String>,
     /// The minimum pause before a retry.
     pub(crate) retry_after: Option<Duration>,
-    /// TLS with the member fails until an operator acts: a certificate is bad, or only one side
-    /// uses TLS.
+    /// Whether TLS with this member will keep failing until an operator acts, because a certificate
+    /// is bad or only one side uses TLS.
     pub(crate) untrusted: bool,
 }
 
@@ -144,8 +144,9 @@ fn classify_code(status: &Status) -> Verdict {
 /// The message for an unimplemented call, which servers report without any text.
 const NO_SUCH_CALL: &str = "the server doesn't know this call: it may be the port for members instead of that for clients, or an earlier version";
 
-/// Detects a round of attempts in which TLS failed with every member. Only then does a call give
-/// up: a single bad certificate, or a member that is down, isn't enough.
+/// Detects a round of attempts in which TLS failed with every member. Only then does the call fail
+/// as untrusted. The call keeps retrying if just some members have bad certificates, or if a member
+/// is down.
 #[derive(Debug, Default)]
 pub(crate) struct Distrust {
     asked: u32,

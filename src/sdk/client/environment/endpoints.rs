@@ -17,7 +17,7 @@ impl Endpoints {
     }
 }
 
-/// Why a list of members can't be read.
+/// Why a list of endpoints can't be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.describe("`endpoints`"))]
 #[non_exhaustive]
@@ -38,7 +38,8 @@ pub enum EndpointsError {
 }
 
 impl EndpointsError {
-    /// The message for a list that came from `source`: a flag, an argument or a variable.
+    /// Returns the error message. `source` names the flag, argument or variable that the list came
+    /// from.
     pub fn describe(&self, source: &str) -> String {
         match self {
             Self::Empty => format!("no member is named; {source} lists some, for example 10.0.0.1:7601,10.0.0.2:7601"),
@@ -53,15 +54,16 @@ impl EndpointsError {
     }
 }
 
-/// Reads `http://a:1,b:2,3`: URLs, host:port, or a port alone, which belongs to the host before it.
-/// Commas, semicolons and spaces separate the items.
+/// Parses a list such as `http://a:1,b:2,3`. Each item is a URL, a `host:port`, or just a port,
+/// which uses the previous item's host. Commas, semicolons and spaces separate the items.
 ///
 /// # Errors
 /// See [`EndpointsError`].
 pub fn parse(text: &str) -> Result<Endpoints, EndpointsError> {
     let mut urls: Vec<String> = Vec::new();
     let mut before = ("http", "127.0.0.1".to_owned());
-    // Addresses never contain quotes, so strip them, around the list or around each item.
+    // Strip all quotes, whether they surround the whole list or single items. Addresses never
+    // contain quotes.
     let unquoted = text.replace(['"', '\'', '“', '”', '„', '‘', '’'], " ");
     let list = typed::value(&unquoted, typed::variable)
         .map_err(|why| EndpointsError::Unclear { text: text.to_owned(), why })?;

@@ -1,5 +1,5 @@
-//! Finds the tokens that `ringfence login` saved. Each member has its own file, so that a client
-//! never sends a token to another cluster.
+//! Finds the tokens that `ringfence login` saved. There is one token file for each member's
+//! address, so that a client never sends a token to another cluster.
 
 use std::{env, path::PathBuf};
 
@@ -10,19 +10,20 @@ const LOOPBACK: [&str; 3] = ["127.0.0.1", "localhost", "[::1]"];
 pub fn directory() -> Option<PathBuf> {
     let given = |path: PathBuf| Some(path).filter(|path| !path.as_os_str().is_empty());
     let config = env::var_os("XDG_CONFIG_HOME").and_then(|path| given(path.into()));
-    // Services have no HOME, so fall back to the user's entry in the system's database.
+    // System services may run without `HOME`, so fall back to the home directory in the system's
+    // user database.
     let config = config.or_else(|| env::home_dir().and_then(given).map(|home| home.join(".config")))?;
     Some(config.join("ringfence/tokens"))
 }
 
-/// The name of a member's file: `127.0.0.1:7601`.
+/// Returns the name of the token file for an endpoint, such as `127.0.0.1:7601`.
 pub fn name(endpoint: &str) -> String {
     let address = endpoint.split_once("://").map_or(endpoint, |(_, address)| address);
     address.replace(['/', '\0'], "_")
 }
 
-/// Returns the file names that a login to this endpoint may have used: as typed, in lowercase, and
-/// with the other loopback names.
+/// Returns the names under which a token for this endpoint may have been saved: the address as
+/// typed, the address in lowercase, and for a loopback address its other spellings.
 fn names(endpoint: &str) -> Vec<String> {
     let name = name(endpoint);
     let lower = name.to_ascii_lowercase();
@@ -33,7 +34,7 @@ fn names(endpoint: &str) -> Vec<String> {
     names
 }
 
-/// The token file of the first of these members that has one.
+/// Returns the first token file that exists for any of these endpoints.
 pub fn find(endpoints: &[String]) -> Option<PathBuf> {
     let directory = directory()?;
     let names = endpoints.iter().flat_map(|endpoint| names(endpoint));

@@ -1,4 +1,5 @@
-//! Makes a client from explicit settings, environment variables and saved logins, in that order.
+//! Makes a client from explicit settings, environment variables and saved logins, in that order of
+//! precedence.
 
 use std::{
     ffi::OsString,
@@ -20,7 +21,8 @@ const PEM_BYTES_MAX: u64 = 1 << 20;
 
 impl Client {
     /// Makes a client that finds the cluster as the command line does: see [`Settings`] for the
-    /// variables. It connects at its first call. Must be called within a tokio runtime.
+    /// variables. The client doesn't connect until its first call. Must be called within a tokio
+    /// runtime.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`], which names the variable or file that can't be used.
@@ -41,8 +43,8 @@ pub struct Settings {
     pub cert: Option<PathBuf>,
     /// `RINGFENCE_CERT_KEY`: a PEM file with the key of that certificate.
     pub cert_key: Option<PathBuf>,
-    /// `RINGFENCE_CREDENTIALS`: a file with a token. The default is the one that `ringfence login`
-    /// saved for these members.
+    /// `RINGFENCE_CREDENTIALS`: a file with a token. The default is the token that
+    /// `ringfence login` saved for these members.
     pub credentials: Option<PathBuf>,
 }
 
@@ -59,7 +61,7 @@ pub enum SettingsError {
     /// A client certificate is given, and no CA.
     #[error("a client certificate needs `cacert` or RINGFENCE_CACERT, the CAs of the members' certificates")]
     CertificateWithoutCa,
-    /// Only one of certificate and key is given.
+    /// A certificate is given without its key, or a key without its certificate.
     #[error("a certificate (RINGFENCE_CERT) and its key (RINGFENCE_CERT_KEY) belong together: give both, or neither")]
     IncompleteIdentity,
     /// A file or pipe can't be read.
@@ -120,7 +122,7 @@ impl Settings {
     /// A builder with these endpoints, certificates and credentials.
     ///
     /// # Errors
-    /// If the TLS settings are incomplete, or name a pipe that can't be read.
+    /// Fails if the TLS settings are incomplete, or if they name a pipe that can't be read.
     pub fn builder(&self) -> Result<ClientBuilder, SettingsError> {
         let Endpoints(urls) = self.urls();
         let mut builder = Client::builder(&urls);
@@ -154,7 +156,7 @@ impl Settings {
 }
 
 /// Whether the path is a pipe or standard input. The client can read those only once, whereas it
-/// rereads files to notice renewals.
+/// rereads regular files to pick up renewed certificates.
 fn is_stream(path: &Path) -> bool {
     path == Path::new("-") || std::fs::metadata(path).is_ok_and(|kind| !kind.is_file() && !kind.is_dir())
 }

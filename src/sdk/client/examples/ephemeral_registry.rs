@@ -1,5 +1,5 @@
-//! Service discovery: instances register keys that live as long as they do, and a client watches
-//! the list.
+//! Service discovery: each instance registers a key that exists only while the instance runs, and a
+//! client watches the list of keys.
 //!
 //! `cargo run -p ringfence-client --example ephemeral_registry`
 

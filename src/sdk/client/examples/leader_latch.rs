@@ -1,5 +1,5 @@
-//! A leader latch: two candidates, one leader; when it closes, the other leads with a greater
-//! token. An observer sees it.
+//! A leader latch: one of two candidates becomes the leader. When the leader closes its latch, the
+//! other candidate takes over with a greater token. An observer sees the change.
 //!
 //! `cargo run -p ringfence-client --example leader_latch`
 
@@ -35,8 +35,8 @@ async fn main() -> Result<()> {
     println!("the second waits; leads: {}", second.has_leadership());
 
     first.proclaim("10.0.0.1:8080").await?;
-    // Check before each action that only a leader may take. The check is local, and turns false
-    // before the cluster can elect another leader.
+    // Call `has_leadership` before every action that requires leadership. The check is local, and
+    // it returns false before the cluster can elect another leader.
     assert!(first.has_leadership());
     first.close().await?;
     let token = second.wait_for_leadership().await?;

@@ -28,7 +28,8 @@ async fn work(client: Client, who: &'static str) -> Result<()> {
             .acquire()
             .await?;
         println!("{who}, turn {turn}: holds the lock with token {}", guard.token());
-        // Work only while the lock is held. `lost` reports a loss in time to stop.
+        // Work only while the lock is held. `lost` returns when the lock is lost, so that the work
+        // can stop.
         tokio::select! {
             () = tokio::time::sleep(Duration::from_millis(200)) => {}
             loss = guard.lost() => println!("{who}: lost it ({loss:?}), stops at once"),

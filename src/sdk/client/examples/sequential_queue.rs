@@ -1,5 +1,5 @@
-//! A work queue: producers append under increasing sequence numbers, consumers take the oldest
-//! entry, each exactly once.
+//! A work queue: producers add entries with increasing sequence numbers, and consumers take the
+//! oldest entry. Each entry is taken exactly once.
 //!
 //! `cargo run -p ringfence-client --example sequential_queue`
 
@@ -34,7 +34,8 @@ async fn take(kv: &Kv) -> Result<Option<KeyValue>> {
         let Some(job) = kv.get_with(oldest).await?.kvs.pop() else {
             return Ok(None);
         };
-        // The consumer that deletes the item owns it. Another consumer may have been faster.
+        // The consumer that succeeds in deleting the entry gets the job. The comparison fails if
+        // another consumer was faster.
         let unchanged = Compare::mod_revision(&job.key).equals(job.mod_revision);
         let txn = Txn::new().when(unchanged).then(Op::delete(&job.key));
         if kv.txn(txn).await?.succeeded {

@@ -1,5 +1,5 @@
-//! A shared lock: readers together, a writer alone, and none of the readers that come later
-//! overtakes the writer.
+//! A shared lock: readers hold the lock together, and a writer holds it alone. Readers that arrive
+//! after a waiting writer queue behind that writer.
 //!
 //! `cargo run -p ringfence-client --example shared_lock`
 

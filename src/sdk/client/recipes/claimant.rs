@@ -1,4 +1,4 @@
-//! Turns a lock request into a guard: gets a session, claims, and waits for the grant.
+//! Turns a lock request into a guard: gets a session, makes the claims, and waits for the grant.
 
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -20,19 +20,21 @@ use crate::{
     session::{CleanupGuard, FirstClaims, Session},
 };
 
-/// With less time left than this, the client tries once instead of queuing. A member needs about
-/// this long to make a claim, so a shorter wait would report a free lock as contended.
+/// If less than this time is left of a wait, the client only takes the lock if it is free, and
+/// doesn't queue. A member needs about this long to make a claim, so a shorter wait would report a
+/// free lock as contended.
 const QUEUE_TIME_MIN: Duration = Duration::from_millis(5);
 
-/// A lock request with the session that claims it.
+/// A lock request, together with the session that makes the request's claims.
 #[derive(Debug)]
 pub(super) struct Claimant {
     request: LockRequest,
     pub(super) session: Session,
-    /// The session was opened for this lock, and is closed with it.
+    /// Whether the session was opened just for this lock. If so, releasing the lock closes the
+    /// session.
     pub(super) own: bool,
     suffix: Bytes,
-    /// The claims, if they were made together with the session.
+    /// The claims, if the request that opened the session also made them.
     claims: Vec<v1::Claim>,
     began: Instant,
     /// The client has sent its request more than once.
@@ -40,8 +42,9 @@ pub(super) struct Claimant {
 }
 
 impl Claimant {
-    /// Prepares a claim. Uses the caller's session with a new suffix, or opens a session together
-    /// with its claims. The time for opening counts against the wait's limit.
+    /// Prepares a claim. If the caller supplied a session, the claim gets a new suffix, to
+    /// distinguish it from that session's other claims. Otherwise this opens a session and makes
+    /// the claims in one request. The time spent opening counts against the wait's time limit.
     pub(super) async fn new(request: LockRequest, only_if_free: bool, began: Instant) -> Result<Self> {
         request.check()?;
         let distinction = request.session.as_ref().map(|_| format!("{:016x}", random_number()));
@@ -72,8 +75,9 @@ impl Claimant {
                 Ok(guard)
             }
             Err(failure) => {
-                // Skip the withdrawal only if the request certainly left no claim. A set may have:
-                // a member that dies halfway can leave claims on the set's free locks.
+                // Skip the withdrawal only if the request certainly left no claim. A failed request
+                // for a set may have left claims: if the member dies halfway, the claims on the
+                // set's free locks remain.
                 if matches!(failure.error, Error::LockHeld { .. }) && !failure.repeated && !self.request.is_set() {
                     withdrawals.iter_mut().for_each(CleanupGuard::disarm);
                 }
@@ -82,7 +86,7 @@ impl Claimant {
         }
     }
 
-    /// Claims, and waits for the grant.
+    /// Makes the claims, and waits until they are granted.
     pub(super) async fn granted(self) -> Result<LockGuard> {
         if self.is_out_of_time() && self.session.is_valid() {
             let label = self.request.label();
@@ -106,8 +110,8 @@ impl Claimant {
         Ok(guard)
     }
 
-    /// Like [`Claimant::granted`], but campaigns as a candidate, unless the request is for a set or
-    /// is out of time.
+    /// Like [`Claimant::granted`], but waits as a candidate in an election. Falls back to `granted`
+    /// if the request is for a set, or if its wait has no time left.
     pub(super) async fn elected(self) -> Result<LockGuard> {
         if self.is_out_of_time() || self.request.is_set() {
             return self.granted().await;
@@ -166,8 +170,9 @@ impl Claimant {
         Ok(self.queue_wait().granted(ask).await?.claims)
     }
 
-    /// Records that the attempt with this number is being sent, and returns the number. Members use
-    /// it so that withdrawing an abandoned attempt never removes a later attempt's claim.
+    /// Records that the attempt with this number is being sent, and returns the number. Members
+    /// compare these numbers, so that cancelling an abandoned attempt never withdraws a later
+    /// attempt's claim.
     fn attempt(&self, number: u64) -> u64 {
         self.repeated.store(number > 1, Ordering::Relaxed);
         number
@@ -187,8 +192,8 @@ impl Claimant {
         self.request.left(self.began).is_some_and(|left| left < QUEUE_TIME_MIN)
     }
 
-    /// Returns guards that withdraw the claims when dropped. None are needed if the lock has its
-    /// own session, because closing it deletes the claims.
+    /// Returns guards that withdraw the claims when dropped. The list is empty if the lock has its
+    /// own session, because closing that session deletes the claims.
     fn withdrawals(&self) -> Vec<CleanupGuard> {
         let withdrawal = |name| self.request.client.clean_up_later(self.session.withdrawal(name, &self.suffix));
         self.request.locks.iter().filter(|_| !self.own).map(|(name, _)| withdrawal(name)).collect()
@@ -202,7 +207,7 @@ impl Claimant {
     }
 }
 
-/// Opens the session, if possible together with its claims.
+/// Opens the session. If possible, the same request also makes the claims.
 async fn open(request: &LockRequest, only_if_free: bool, began: Instant) -> Result<(Session, Vec<v1::Claim>)> {
     let (client, left, suffix) = (&request.client, request.left(began), Bytes::new());
     let first = if request.is_set() {
@@ -211,8 +216,8 @@ async fn open(request: &LockRequest, only_if_free: bool, began: Instant) -> Resu
         let v1::LockAcquireRequest { name, session_id, mode, permits, value, .. } = request.single(0, &suffix);
         FirstClaims::One(v1::SessionClaim { session_id, name, mode, permits, value, only_if_free })
     } else {
-        // Open the session alone: a claim that comes with a new session can't have a suffix, and
-        // the priority is encoded in the suffix.
+        // Open the session without a claim. The priority is encoded in the claim's suffix, and a
+        // claim that is made while opening a session can't have a suffix.
         return Ok((client.open_session_within(&request.options, left).await?, Vec::new()));
     };
     client.open_session_with_claims(&request.options, first, left).await

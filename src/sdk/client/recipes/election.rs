@@ -25,10 +25,10 @@ use crate::{
 
 /// How long a member may take to start an observer's stream.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum number of unread views.
+/// Maximum number of `LeaderView`s that an observer buffers until they are read.
 const VIEWS_WAITING_MAX: usize = 16;
 
-/// A handle to read and observe an election. From [`Client::election`]. To take part see
+/// A handle to read and observe an election. From [`Client::election`]. To run as a candidate, see
 /// [`Client::latch`].
 #[derive(Clone, Debug)]
 pub struct Election {
@@ -54,9 +54,9 @@ impl Election {
         Ok(leader_view(self.client.call(self.client.read("leader"), request).await?.body))
     }
 
-    /// Streams the current leader, and then each change of the leader or its value, including *no
-    /// leader*. Resumes after lost connections, and skips duplicates. Must be called within a tokio
-    /// runtime.
+    /// Streams the current leader, and then each change of the leader or of the leader's value. The
+    /// stream also reports when there is no leader. Resumes after lost connections, and skips
+    /// duplicates. Must be called within a tokio runtime.
     pub fn observe(&self) -> Observer {
         let (sender, views) = mpsc::channel(VIEWS_WAITING_MAX);
         let task = ObserverTask {
@@ -73,10 +73,10 @@ impl Election {
     /// Changes the leader's published value. `session` and `token` identify the leader's claim.
     ///
     /// # Errors
-    /// [`Error::NotHeld`](crate::Error::NotHeld) if the claim is gone, waits, or is another
-    /// session's; [`Error::SessionLost`](crate::Error::SessionLost);
-    /// [`Error::Unknown`](crate::Error::Unknown) if it can't be known whether it was done; refusal
-    /// `LIMIT_EXCEEDED`.
+    /// [`Error::NotHeld`](crate::Error::NotHeld) if the claim is gone, is still waiting, or belongs
+    /// to another session; [`Error::SessionLost`](crate::Error::SessionLost);
+    /// [`Error::Unknown`](crate::Error::Unknown) if the value may or may not have been changed;
+    /// refusal `LIMIT_EXCEEDED`.
     pub async fn proclaim(&self, session: SessionId, token: Token, value: impl AsRef<[u8]>) -> Result<()> {
         let request =
             v1::ElectionProclaimRequest { name: self.name.clone(), session_id: session, token, value: copy(value) };
@@ -85,7 +85,7 @@ impl Election {
         Ok(())
     }
 
-    /// Removes any candidate's claim by its token: a forced resignation.
+    /// Forces any candidate to resign, by removing the claim that has this token.
     ///
     /// # Errors
     /// [`Error::NotHeld`](crate::Error::NotHeld) if there is no such claim.
@@ -124,8 +124,8 @@ struct ObserverTask {
     name: Bytes,
     views: mpsc::Sender<Result<LeaderView>>,
     last: Option<LeaderView>,
-    /// The dispatcher's count of moves to another cluster, as of the last view. Revisions aren't
-    /// comparable across a move.
+    /// How often the client had moved to another cluster when the last view arrived. Revisions from
+    /// before and after a move can't be compared.
     moves: u64,
 }
 
@@ -156,7 +156,7 @@ impl ObserverTask {
                 }
                 Verdict::NotDone(trouble) => self.dispatcher.failed(&address, &trouble),
                 Verdict::Unknown(trouble) => {
-                    // The stream had started, so reset the backoff.
+                    // The stream worked before it broke, so reset the backoff.
                     tried.clear();
                     backoff.reset();
                     self.dispatcher.failed(&address, &trouble);
@@ -206,7 +206,7 @@ impl ObserverTask {
         }
     }
 
-    /// Delivers a view, unless it is older than the last one or equal to it.
+    /// Delivers a view, unless it repeats the last delivered view or is older.
     async fn view(&mut self, view: LeaderView) {
         let moves = self.dispatcher.moves();
         if std::mem::replace(&mut self.moves, moves) != moves {

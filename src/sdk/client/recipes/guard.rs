@@ -16,20 +16,21 @@ use crate::{
     session::{Cleanup, Loss, Session},
 };
 
-/// A lock, or a set of locks, that is held. Dropping it releases in the background;
-/// [`LockGuard::release`] waits for the release.
+/// A lock, or a set of locks, that is held. Dropping the guard releases the locks in the
+/// background; [`LockGuard::release`] waits for the release.
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
 pub struct LockGuard {
     session: Session,
-    /// The session was opened for this lock, and is closed with it.
+    /// Whether the session was opened just for this lock. If so, releasing the lock closes the
+    /// session.
     own: bool,
     /// The granted claims; never empty.
     claims: Vec<Claim>,
-    /// The client sent the lock request several times. An unanswered attempt may arrive after the
-    /// release, and claim the lock again.
+    /// Whether the client sent the lock request more than once. If so, an unanswered attempt may
+    /// arrive after the release, and claim the lock again.
     repeated: bool,
-    /// This guard has limited the session's renewals.
+    /// Whether this guard has set a time limit (`max_hold`) on the session's renewals.
     has_limit: bool,
     revoked: AtomicBool,
     released: bool,
@@ -52,18 +53,19 @@ impl LockGuard {
         Self { session, own, claims, repeated, has_limit, revoked: AtomicBool::new(false), released: false }
     }
 
-    /// The fencing token: give it to the resource that the lock protects. For a set it is the first
-    /// lock's; see [`LockGuard::token_of`].
+    /// The fencing token: give it to the resource that the lock protects. For a set of locks, this
+    /// is the first lock's token; see [`LockGuard::token_of`].
     pub fn token(&self) -> Token {
         self.claim().token
     }
 
-    /// The fencing token of the lock with this name, if it is one of this guard's.
+    /// The fencing token of the lock with this name, or `None` if this guard doesn't include that
+    /// lock.
     pub fn token_of(&self, name: impl AsRef<[u8]>) -> Option<Token> {
         self.claims.iter().find(|claim| claim.name == name.as_ref()).map(|claim| claim.token)
     }
 
-    /// The claim as it was granted. For a set it is the first lock's.
+    /// The claim as it was granted. For a set of locks, this is the first lock's claim.
     pub fn claim(&self) -> &Claim {
         &self.claims[0]
     }
@@ -78,14 +80,15 @@ impl LockGuard {
         &self.session
     }
 
-    /// Whether the lock is certainly still held, if clocks run as assumed: the session is valid,
-    /// `max_hold` hasn't passed, and no release by force was noticed. Such a release is noticed
-    /// only while a task awaits [`LockGuard::lost`]. Sends no request.
+    /// Whether the lock is certainly still held, provided that clock drift is within the allowance.
+    /// The lock is held if the session is valid, `max_hold` hasn't passed, and the client hasn't
+    /// noticed a forced release. A forced release is noticed only while a task awaits
+    /// [`LockGuard::lost`]. Sends no request.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
 
-    /// How long the lock is certainly held from now on, without another renewal.
+    /// How much longer the lock is certainly held, even if no further renewal succeeds.
     pub fn remaining(&self) -> Duration {
         match self.revoked.load(Ordering::Relaxed) {
             true => Duration::ZERO,
@@ -93,9 +96,9 @@ impl LockGuard {
         }
     }
 
-    /// Waits until the lock is lost: with its session, by force, or at its `max_hold`. A set is
-    /// lost with any of its locks, and keeps the others until it is released or dropped. Cancel
-    /// safe.
+    /// Waits until the lock is lost, because its session ended, it was released by force, or its
+    /// `max_hold` has passed. A set counts as lost as soon as one of its locks is lost. The set's
+    /// other locks stay held until the guard is released or dropped. Cancel safe.
     pub async fn lost(&self) -> Loss {
         if self.revoked.load(Ordering::Relaxed) {
             return Loss::Revoked;
@@ -112,16 +115,19 @@ impl LockGuard {
         }
     }
 
-    /// Returns the first waiter once it has had a higher [priority](crate::Lock::priority) than
-    /// this owner for `after`. Stop the work then, release the lock, and ask for it again. An owner
-    /// without a priority counts as 0.
+    /// Waits until the first waiter in the queue has had a higher [priority](crate::Lock::priority)
+    /// than this owner for the duration `after`, and returns that waiter's claim. The caller should
+    /// then stop its work, release the lock, and request the lock again. An owner without a
+    /// priority has priority 0.
     ///
-    /// Choose `after` above the candidates' TTL, so that a crashing candidate causes no hand-overs.
-    /// The call survives outages, but each one restarts the time `after`. Cancel safe.
+    /// Make `after` longer than the candidates' TTL, so that a candidate that crashes expires
+    /// before it can cause a hand-over. The call survives outages, but after each outage the
+    /// waiting time starts again from zero. Cancel safe.
     ///
     /// # Errors
     /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock is lost. [`Error::InvalidArgument`]
-    /// unless it is one exclusive lock. [`Error::Protocol`] from members before version 0.3.0.
+    /// unless the guard holds a single exclusive lock. [`Error::Protocol`] from members before
+    /// version 0.3.0.
     pub async fn successor(&self, after: Duration) -> Result<Claim> {
         let [claim @ Claim { mode: LockMode::Exclusive, .. }] = &self.claims[..] else {
             let message = "only one exclusive lock has a successor; sets, shared locks and semaphores have none";
@@ -135,14 +141,14 @@ impl LockGuard {
     }
 
     /// Releases the lock, and closes the session if it was opened for this lock. If the cluster is
-    /// unreachable, or the future is dropped, the client retries in the background through any
-    /// outage.
+    /// unreachable, or the future is dropped, the client keeps retrying in the background until the
+    /// cluster answers.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] or [`Error::SessionLost`] if it was lost before: work done since then may
-    /// have overlapped with another owner's. After [`Loss::HeldTooLong`] the lock is still
-    /// released. [`Error::Unavailable`], [`Error::Unknown`] or [`Error::Timeout`] if the cluster
-    /// could not be reached.
+    /// [`Error::NotHeld`] or [`Error::SessionLost`] if the lock was already lost. Work done since
+    /// the loss may have overlapped with another owner's work. If the loss was
+    /// [`Loss::HeldTooLong`], this call still releases the lock. [`Error::Unavailable`],
+    /// [`Error::Unknown`] or [`Error::Timeout`] if the cluster could not be reached.
     pub async fn release(mut self) -> Result<()> {
         let lost = self.lost_already();
         if self.revoked.load(Ordering::Relaxed) || !self.session.is_valid() {

@@ -27,7 +27,8 @@ pub struct LatchBuilder {
 }
 
 impl Client {
-    /// A candidate for an election. Names are as for locks, and share their namespace.
+    /// Returns a builder for a candidate in the election `name`. Elections and locks have the same
+    /// rules for names, and share one namespace.
     pub fn latch(&self, name: impl AsRef<[u8]>) -> LatchBuilder {
         let options = SessionOptions::new();
         LatchBuilder { client: self.clone(), name: copy(name), value: Bytes::new(), options, priority: None }
@@ -54,9 +55,9 @@ impl LatchBuilder {
         self
     }
 
-    /// The candidate's priority; higher is better. A waiting candidate lets those with a higher
-    /// priority go first. A leader keeps leading until it calls [`LeaderLatch::step_down`]. Members
-    /// before version 0.3.0 ignore priorities.
+    /// The candidate's priority; higher is better. A waiting candidate lets candidates with a
+    /// higher priority go first. A leader keeps leading until it calls [`LeaderLatch::step_down`].
+    /// Members before version 0.3.0 ignore priorities.
     pub fn priority(mut self, priority: u16) -> Self {
         self.priority = Some(priority);
         self
@@ -86,7 +87,7 @@ pub enum LatchState {
     Waiting,
     /// The latch is the leader.
     Leading {
-        /// The fencing token of this leadership.
+        /// The fencing token of this leadership term.
         token: Token,
     },
     /// The latch was closed, or has failed permanently.
@@ -96,13 +97,13 @@ pub enum LatchState {
     },
 }
 
-/// A candidate that campaigns until it is closed or dropped. If it loses its leadership or its
-/// claim, it campaigns again with a new session.
+/// A candidate that campaigns until it is closed or dropped. If the latch loses its leadership or
+/// its claim, it campaigns again with a new session.
 ///
 /// Leadership ends with the session's lease; see [`Session::remaining`]. The lease ends in the
 /// client before it ends in the cluster. So two latches never lead at once, as long as clock rates
-/// differ by less than the drift allowance. A resource that checks the token is safe even beyond
-/// that.
+/// differ by less than the drift allowance. A resource that checks the token is safe even if the
+/// clocks drift further.
 #[derive(Debug)]
 pub struct LeaderLatch {
     shared: Arc<Shared>,
@@ -166,8 +167,8 @@ impl LeaderLatch {
         }
     }
 
-    /// Whether the latch certainly leads now. It turns false before the lease can end in the
-    /// cluster, if clock rates differ by less than the drift allowance. Sends no request.
+    /// Whether the latch certainly leads now. The result becomes false before the lease can end in
+    /// the cluster, if clock rates differ by less than the drift allowance. Sends no request.
     pub fn has_leadership(&self) -> bool {
         self.token().is_some()
     }
@@ -193,16 +194,17 @@ impl LeaderLatch {
         self.shared.candidacy.get().state()
     }
 
-    /// Streams the current state and each change. A slow reader sees only the newest state; a new
-    /// token shows that leadership was lost and regained meanwhile.
+    /// Streams the current state and each change. A slow reader sees only the newest state. If two
+    /// `Leading` states have different tokens, the latch lost and regained leadership in between.
     pub fn changes(&self) -> LatchChanges {
         LatchChanges { shared: self.shared.clone(), seen: 0, last: None }
     }
 
-    /// Changes the value that observers see. Later leaderships of this latch use it as well.
+    /// Changes the value that observers see. The latch also publishes this value whenever it
+    /// becomes the leader again.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if it doesn't lead; otherwise as
+    /// [`Error::NotHeld`] if the latch doesn't lead; otherwise as
     /// [`Election::proclaim`](crate::Election::proclaim).
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = copy(value);
@@ -215,13 +217,14 @@ impl LeaderLatch {
         Ok(())
     }
 
-    /// Returns the first waiter once it has had a higher priority than this leader for `after`.
-    /// Stop the leader's work then, and call [`LeaderLatch::step_down`]. The details are those of
+    /// Waits until the first waiting candidate has had a higher priority than this leader for the
+    /// duration `after`, and returns that candidate's claim. The caller should then stop the
+    /// leader's work, and call [`LeaderLatch::step_down`]. For details, see
     /// [`LockGuard::successor`](crate::LockGuard::successor). Cancel safe.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if it doesn't lead, or stops leading. [`Error::Protocol`] from members
-    /// before version 0.3.0.
+    /// [`Error::NotHeld`] if the latch doesn't lead, or stops leading. [`Error::Protocol`] from
+    /// members before version 0.3.0.
     pub async fn successor(&self, after: Duration) -> Result<Claim> {
         let Candidacy::Leading { session, claim } = self.shared.candidacy.get() else { return Err(not_leading()) };
         successor(&session, &claim, after).await.map_err(|error| match error {
@@ -231,7 +234,7 @@ impl LeaderLatch {
     }
 
     /// Resigns, and campaigns again at the back of the queue. Leadership ends as soon as this is
-    /// called, even if it fails. Does nothing if the latch doesn't lead.
+    /// called, even if the call fails. Does nothing if the latch doesn't lead.
     ///
     /// # Errors
     /// As [`Session::close`].
@@ -244,7 +247,7 @@ impl LeaderLatch {
     }
 
     /// Resigns and closes the latch's session. Leadership ends as soon as this is called, even if
-    /// it fails. If the cluster is unreachable, the client retries in the background.
+    /// the call fails. If the cluster is unreachable, the client retries in the background.
     ///
     /// # Errors
     /// As [`Session::close`].
@@ -277,7 +280,7 @@ impl Shared {
         self.closing.set(true);
     }
 
-    /// Changes the candidacy, unless it was closed.
+    /// Sets the candidacy's state, unless the latch is closing.
     fn advance(&self, candidacy: Candidacy) {
         if !self.closing.get() {
             self.candidacy.set(candidacy);
@@ -285,7 +288,7 @@ impl Shared {
     }
 }
 
-/// The task behind a latch: campaigns until it is closed.
+/// The task behind a latch: campaigns until the latch is closed.
 async fn run_candidate(shared: Arc<Shared>) {
     let closing = async {
         while !shared.closing.get() {
@@ -318,8 +321,8 @@ async fn campaign_forever(shared: &Shared) -> Error {
     }
 }
 
-/// Campaigns with one session: opens it, waits, and leads until leadership is lost. Dropping the
-/// future closes the session in the background.
+/// Runs one campaign: opens a session, waits to be elected, and leads until leadership is lost.
+/// Dropping the future closes the session in the background.
 async fn campaign_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
@@ -345,8 +348,8 @@ async fn campaign_once(shared: &Shared) -> Result<()> {
     Ok(())
 }
 
-/// A stream of a latch's states. From [`LeaderLatch::changes`]. It can outlive the latch, whose
-/// drop it reports as the closed state.
+/// A stream of a latch's states. From [`LeaderLatch::changes`]. The stream can outlive the latch.
+/// If the latch is dropped, the stream reports the `Closed` state.
 #[derive(Debug)]
 pub struct LatchChanges {
     shared: Arc<Shared>,

@@ -1,4 +1,4 @@
-//! Takes locks: exclusive ones, shared ones, semaphores, and sets of them.
+//! Acquires exclusive locks, shared locks, semaphores, and sets of locks.
 
 use std::time::Duration;
 
@@ -15,24 +15,25 @@ use crate::{
 /// A lock, or a set of locks, that hasn't been acquired yet. From [`Client::lock`] or
 /// [`Client::lock_all`].
 ///
-/// Each acquisition makes a claim of its own: two of them in one process exclude each other, also
-/// with one session.
+/// Each acquisition makes its own claim. So two acquisitions in one process exclude each other,
+/// even if they use the same session.
 #[derive(Clone, Debug)]
 #[must_use = "a lock is taken by `acquire` or `try_acquire`"]
 pub struct Lock(LockRequest);
 
 impl Client {
-    /// A lock to take. Its name is 1 to 1024 bytes of UTF-8 without control characters, and neither
-    /// begins nor ends with `/`.
+    /// Returns a builder for acquiring the lock `name`. A name is 1 to 1024 bytes of UTF-8 without
+    /// control characters, and neither begins nor ends with `/`.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         self.lock_all([name])
     }
 
-    /// A set of up to 32 locks to take together, all or none. Sets can't deadlock each other,
-    /// whatever the order of their names. Each lock has its own token; see [`LockGuard::token_of`].
+    /// Returns a builder for acquiring a set of up to 32 locks. The caller gets either all of the
+    /// locks or none. Sets can't deadlock each other, whatever the order of their names. Each lock
+    /// has its own token; see [`LockGuard::token_of`].
     ///
-    /// A waiting set already owns its free locks, so later callers of those locks wait behind it.
-    /// Members need version 0.3.0.
+    /// While a set waits for some of its locks, it already owns the locks that were free. Later
+    /// requests for those locks wait behind the set. Members need version 0.3.0 or later.
     pub fn lock_all<N: AsRef<[u8]>>(&self, names: impl IntoIterator<Item = N>) -> Lock {
         Lock(LockRequest {
             client: self.clone(),
@@ -66,13 +67,13 @@ impl Lock {
         self.mode(LockMode::Shared)
     }
 
-    /// Shares the lock with up to `permits` - 1 other owners. 1 to 1048576, the same for all claims
-    /// of a name.
+    /// Makes the lock a semaphore with at most `permits` owners at a time. `permits` is 1 to
+    /// 1048576, and all claims of a name must use the same number.
     pub fn permits(self, permits: u32) -> Self {
         self.mode(LockMode::Semaphore(permits))
     }
 
-    /// How the lock is shared; exclusive by default. It doesn't apply to the locks that
+    /// How the lock is shared; exclusive by default. The mode doesn't apply to the locks that
     /// [`Lock::and`] and [`Lock::and_shared`] add.
     pub fn mode(mut self, mode: LockMode) -> Self {
         self.0.mode = mode;
@@ -105,37 +106,42 @@ impl Lock {
         self
     }
 
-    /// Limits the wait, including outages. Without a limit, `acquire` waits forever. A request that
-    /// is in flight at the limit gets up to two more seconds.
+    /// Limits how long `acquire` waits, including any time spent in an outage. Without a limit,
+    /// `acquire` waits forever. A request that is still in flight when the time is up gets up to
+    /// two more seconds.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.0.wait = Some(wait);
         self
     }
 
-    /// Limits how long the lock is held, counted from the grant, so that a hung job gives it up.
+    /// Limits how long the lock is held, counted from the grant, so that a hung job gives up the
+    /// lock.
     ///
-    /// At the limit the guard reports [`Loss::HeldTooLong`], and the client stops renewing. The
-    /// lock is free when the guard is released or dropped, or else when the lease runs out.
-    /// [`Session::remaining`] says how long the work has to stop.
+    /// At the limit the guard reports [`Loss::HeldTooLong`], and the client stops renewing the
+    /// session. The lock is free when the guard is released or dropped, or else when the lease runs
+    /// out. [`Session::remaining`] says how much time is left for stopping the work.
     ///
-    /// It can't be combined with [`Lock::session`], whose other locks would end as well.
+    /// This option can't be combined with [`Lock::session`], because the session's other locks
+    /// would expire as well.
     pub fn max_hold(mut self, limit: Duration) -> Self {
         self.0.max_hold = Some(limit);
         self
     }
 
-    /// Waits as a candidate with this priority; higher is better. A waiting candidate lets those
-    /// with a higher priority go first. The owner can learn of such candidates from
-    /// [`LockGuard::successor`].
+    /// Waits as a candidate with this priority; higher is better. A waiting candidate lets
+    /// candidates with a higher priority go first. To find out that a higher-priority candidate is
+    /// waiting, the lock's owner calls [`LockGuard::successor`].
     ///
-    /// Only a single exclusive lock can have a priority. Members before version 0.3.0 ignore it.
+    /// Only a single exclusive lock can have a priority. Members before version 0.3.0 ignore
+    /// priorities.
     pub fn priority(mut self, priority: u16) -> Self {
         self.0.priority = Some(priority);
         self
     }
 
     /// Waits until the lock is granted. The wait survives lost connections and failed members, and
-    /// keeps its place in the queue. Dropping the future withdraws the claim in the background.
+    /// the claim keeps its position in the queue. Dropping the future withdraws the claim in the
+    /// background.
     ///
     /// Without [`Lock::session`], the wait also survives outages. After an outage longer than the
     /// TTL, the client claims again with a new session, at the end of the queue.
@@ -176,19 +182,20 @@ impl Lock {
     /// Takes the lock if it is free.
     ///
     /// # Errors
-    /// [`Error::LockHeld`] if it isn't, and as [`Lock::acquire`].
+    /// [`Error::LockHeld`] if the lock isn't free. Otherwise the same errors as [`Lock::acquire`].
     pub async fn try_acquire(self) -> Result<LockGuard> {
         Claimant::new(LockRequest { wait: None, ..self.0 }, true, Instant::now()).await?.try_once().await
     }
 
-    /// The first half of taking the lock, for callers that need the session while they wait. Opens
-    /// a session and claims the lock in one log entry. As with [`Lock::session`], the session
-    /// outlives the lock, unless [`Lock::max_hold`] ends it, and the wait ends if the session is
-    /// lost.
+    /// Opens a session and claims the lock in one log entry, but doesn't wait for the grant. Use
+    /// this if you need the session while you wait.
+    ///
+    /// As with [`Lock::session`], the wait fails if the session is lost, and the session stays open
+    /// after the lock is released. However, reaching [`Lock::max_hold`] ends the session.
     ///
     /// # Errors
-    /// [`Error::LockHeld`] if `only_if_free` is set and the lock isn't, [`Error::Unavailable`] if
-    /// no member answers within the client's deadline or [`Lock::wait`], and refusals.
+    /// [`Error::LockHeld`] if `only_if_free` is set and the lock isn't free, [`Error::Unavailable`]
+    /// if no member answers within the client's deadline or [`Lock::wait`], and refusals.
     pub async fn begin(self, only_if_free: bool) -> Result<PendingLock> {
         let mut claimant = Claimant::new(self.0, only_if_free, Instant::now()).await?;
         claimant.own = false;
@@ -196,13 +203,14 @@ impl Lock {
     }
 }
 
-/// Whether the session ended because of an outage or a restore, and wasn't closed by an operator.
+/// Whether the session ended because of an outage or a restore, rather than because an operator
+/// closed it.
 async fn is_outage(session: &Session, moves: u64) -> bool {
     session.client().dispatcher().moves() != moves || (!session.is_valid() && session.lost().await == Loss::Lapsed)
 }
 
-/// A lock whose session is open, from [`Lock::begin`]. If it is dropped, its claim stays until the
-/// session ends.
+/// A lock request whose session is already open. From [`Lock::begin`]. If this value is dropped,
+/// the claim stays until the session ends.
 #[derive(Debug)]
 #[must_use = "a lock is taken by `acquire` or `try_acquire`"]
 pub struct PendingLock(Claimant);
@@ -213,7 +221,8 @@ impl PendingLock {
         &self.0.session
     }
 
-    /// Waits until the lock is granted. [`Lock::wait`] counts from [`Lock::begin`].
+    /// Waits until the lock is granted. The time limit of [`Lock::wait`] is measured from the call
+    /// of [`Lock::begin`].
     ///
     /// # Errors
     /// As [`Lock::acquire`].
@@ -221,16 +230,16 @@ impl PendingLock {
         self.0.granted().await
     }
 
-    /// Like [`PendingLock::acquire`] for an exclusive lock, but as a candidate, so that the
-    /// operators' page shows the name as an election. It costs one more log entry.
+    /// Like [`PendingLock::acquire`] for an exclusive lock, but waits as a candidate, so that the
+    /// web page for operators shows the name as an election. This costs one more log entry.
     ///
     /// # Errors
-    /// As [`Lock::acquire`]. The claim may then stay until the session ends.
+    /// As [`Lock::acquire`]. After an error, the claim may stay until the session ends.
     pub async fn campaign(self) -> Result<LockGuard> {
         self.0.elected().await
     }
 
-    /// Takes the lock if that needs no wait.
+    /// Takes the lock only if it is available without waiting.
     ///
     /// # Errors
     /// As [`Lock::try_acquire`].

@@ -1,10 +1,11 @@
 //! Coordination recipes, which are built on claims and sessions.
 //!
 //! - Locks: a [`Lock`] holds a `request`, which the `claimant` turns into a [`LockGuard`].
-//! - Runs that succeed once in a fleet: [`Once`], under a lock.
+//! - Jobs that must succeed only once across a fleet: [`Once`], which uses a lock.
 //! - Elections: a [`LeaderLatch`] is a candidate, and an [`Election`] observes the leader.
 //!
-//! A lock and a latch both claim a name, wait in its `queue`, and have to notice a `revocation`.
+//! Locks and latches share two modules: `queue` waits until a claim is granted, and `revocation`
+//! notices when a claim is taken away.
 
 mod claimant;
 mod election;

@@ -32,8 +32,8 @@ impl<T: Clone + PartialEq> Observable<T> {
         self.changed.notify_waiters();
     }
 
-    /// Waits for a value newer than version `seen` (0: any), and returns it with its version.
-    /// Cancel safe.
+    /// Waits until the version is greater than `seen`, and returns the version and the value. If
+    /// `seen` is 0, returns at once. Cancel safe.
     pub(crate) async fn later(&self, seen: u64) -> (u64, T) {
         loop {
             let changed = self.changed.notified();

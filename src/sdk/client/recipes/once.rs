@@ -1,22 +1,24 @@
-//! Jobs that succeed once across a fleet, on whichever machine comes first, such as a nightly job.
+//! Jobs that must succeed only once across a fleet, such as a nightly job. The first machine to
+//! arrive does the work.
 //!
-//! Each run has a unique name, such as `nightly/2026-03-01`. Its callers take turns under the lock
-//! of that name. A key beside the lock, the *mark* `NAME~once`, records the run's state:
+//! Each run of a job has a unique name, such as `nightly/2026-03-01`. Callers take turns by
+//! acquiring the lock with that name. The key `NAME~once`, called the *mark*, records the run's
+//! state:
 //!
-//! | the mark | meaning |
-//! |---|---|
-//! | is absent | the run never began, or the last attempt failed |
-//! | `running WHO` | an attempt began; if nobody holds the lock, it was interrupted |
-//! | `done WHO` | the run succeeded, and nobody repeats it |
+//! - If the mark is absent, the run never began, or the last attempt failed.
+//! - `running WHO` means that an attempt began. If nobody holds the lock, that attempt was
+//!   interrupted.
+//! - `done WHO` means that the run succeeded, and no caller will repeat it.
 //!
-//! The mark changes only in transactions that check the lock's token. So a suspended caller can't
-//! change it after another caller has taken over.
+//! The mark changes only in transactions that check the lock's token. So a caller that was
+//! suspended can't change the mark after another caller has taken over.
 //!
-//! The caller writes the mark before the work begins, and the mark never grows. So a cluster whose
-//! state is full refuses a run before it begins, and can always record its end.
+//! The caller writes the mark before the work begins, and later writes never make the mark larger.
+//! So if the cluster's state is full, a run is refused before its work begins, and a run that has
+//! begun can always record its success.
 //!
-//! The mark is bound to a session of its own, which nobody renews after the run. So old marks
-//! expire by the cluster's clock, and no caller has to compare timestamps.
+//! The mark is bound to a separate session, which nobody renews after the run. So old marks expire
+//! by the cluster's clock, and no caller has to compare timestamps.
 
 use std::time::Duration;
 
@@ -34,8 +36,8 @@ const MARK_SUFFIX: &[u8] = b"~once";
 /// `DONE` must not be longer than `RUNNING`, because the mark must never grow.
 const RUNNING: &str = "running";
 const DONE: &str = "done";
-/// The default time for which the cluster remembers a run. A week covers machines that call days
-/// late, because of a wrong clock, a time zone or downtime.
+/// The default time for which the cluster remembers a run. A week covers machines that start the
+/// job days late, because of a wrong clock, a time zone or downtime.
 const KEEP: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// The limit for a session's description.
 const OWNER_BYTES_MAX: usize = 256;
@@ -67,8 +69,8 @@ pub struct Once {
 }
 
 impl Client {
-    /// The run with this name, which is also the name of its lock. The name must differ from run to
-    /// run: put the date into it.
+    /// Returns a handle to the run with this name, which is also the name of the run's lock. Each
+    /// run needs a different name, so include the date, for example.
     pub fn once(&self, name: impl AsRef<[u8]>) -> Once {
         Once { client: self.clone(), name: copy(name), keep: KEEP, called: Moment::now() }
     }
@@ -77,7 +79,7 @@ impl Client {
 /// Whether the caller must do the work, or the run has already succeeded.
 #[derive(Debug)]
 pub enum OnceTurn {
-    /// The caller does the work now.
+    /// The caller must do the work now.
     Ours(OnceRun),
     /// The run has succeeded before.
     Finished(FinishedRun),
@@ -89,14 +91,14 @@ pub enum OnceTurn {
 pub struct FinishedRun {
     /// The description of the session that held the lock: host, program, process.
     pub by: String,
-    /// The leader's wall clock at its end, milliseconds since 1970. For display only.
+    /// The leader's wall clock when the run finished, in milliseconds since 1970. For display only.
     pub finished_wall_ms: u64,
 }
 
 impl Once {
-    /// How long the cluster remembers the run, counted from its start by the cluster's clock; 7
-    /// days by default. A later caller repeats the work, so choose a time longer than any machine
-    /// can be late.
+    /// How long the cluster remembers the run; 7 days by default. The time is measured from the
+    /// run's start, by the cluster's clock. A caller that arrives after this time repeats the work,
+    /// so choose a time that exceeds any machine's possible delay.
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = keep;
         self
@@ -107,7 +109,7 @@ impl Once {
         &self.name
     }
 
-    /// The key that says how far the run has come. Deleting it lets the run be repeated.
+    /// The key that records the run's state. If you delete this key, the run can be repeated.
     pub fn mark(&self) -> Bytes {
         [&self.name, MARK_SUFFIX].concat().into()
     }
@@ -120,15 +122,15 @@ impl Once {
         Ok(self.client.kv().get(self.mark()).await?.as_ref().and_then(finished))
     }
 
-    /// Begins the run, unless it has already succeeded. `guard` must hold only the run's lock,
-    /// exclusively, until the run is [finished](OnceRun::finish). Retries as long as the lock's
-    /// session lives.
+    /// Begins the run, unless it has already succeeded. `guard` must hold the run's lock in
+    /// exclusive mode, and no other lock. Keep the guard until the run is
+    /// [finished](OnceRun::finish). Retries as long as the lock's session lives.
     ///
     /// # Errors
     /// [`Error::NotHeld`], [`Error::SessionLost`] or [`Error::Unknown`] if the lock was lost
     /// meanwhile: acquire it again. [`Error::Timeout`] if this `Once` is older than its `keep`
-    /// time, so that the mark of a successful run may have expired. Refusals, such as `STATE_FULL`;
-    /// the work must not begin then.
+    /// time, because the mark of a successful run may have expired by then. Refusals, such as
+    /// `STATE_FULL`. After any error, the work must not begin.
     pub async fn begin(&self, guard: &LockGuard) -> Result<OnceTurn> {
         let (claim, session) = (guard.claim(), guard.session());
         if guard.claims().len() > 1 || claim.name != self.name || claim.mode != LockMode::Exclusive {
@@ -186,8 +188,8 @@ impl Once {
     }
 }
 
-/// A run in progress. From [`Once::begin`]. Dropping it abandons the run in the background, and the
-/// next caller does the work.
+/// A run in progress. From [`Once::begin`]. Dropping this value abandons the run in the background,
+/// and the next caller does the work.
 #[derive(Debug)]
 #[must_use = "the run is given up when this is dropped"]
 pub struct OnceRun {
@@ -201,13 +203,14 @@ pub struct OnceRun {
 }
 
 impl OnceRun {
-    /// Records that the work succeeded, so that no caller repeats it. Call it before releasing the
-    /// lock. Tries again as long as the lock's session lives.
+    /// Records that the work succeeded, so that no caller repeats the work. Call this before
+    /// releasing the lock. Tries again as long as the lock's session lives.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if the lock was lost before, so that the next caller repeats the work.
+    /// [`Error::NotHeld`] if the lock was already lost; the next caller then repeats the work.
     /// [`Error::Unknown`] or [`Error::SessionLost`] if the session ended before the cluster
-    /// answered: if the success wasn't recorded, the next caller repeats the work.
+    /// answered. In that case the success may not have been recorded, and if it wasn't, the next
+    /// caller repeats the work.
     pub async fn finish(mut self) -> Result<()> {
         #[cfg(madsim)]
         ringfence_probes::plant!(OnceMarkNotKept => return commit(&self.session, &self.set_mark(DONE)).await.map(drop));

@@ -1,5 +1,5 @@
-//! Changes a leader's value with a write that has a sequence number, so that a delayed retry
-//! changes nothing.
+//! Changes a leader's value. The write has a sequence number, so a delayed retry has no second
+//! effect.
 
 use std::time::Duration;
 
@@ -17,13 +17,15 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl Session {
     /// Changes the value that observers see, for this session's claim with `token`. Unlike
-    /// [`Election::proclaim`](crate::Election::proclaim), it retries while the session lasts, and
-    /// takes effect once. With members before version 0.3.0, a delayed retry can take effect again.
+    /// [`Election::proclaim`](crate::Election::proclaim), this method retries while the session
+    /// lasts, and the change takes effect only once. With members before version 0.3.0, a delayed
+    /// retry can take effect again.
     ///
-    /// If the future is dropped, the change may still happen, even after a later one.
+    /// If the future is dropped, the change may still happen, even after a later change.
     ///
     /// # Errors
-    /// [`Error::NotHeld`] if the claim is gone or waits, [`Error::SessionLost`], and refusals.
+    /// [`Error::NotHeld`] if the claim is gone or is still waiting, [`Error::SessionLost`], and
+    /// refusals.
     pub async fn proclaim(&self, name: impl AsRef<[u8]>, token: Token, value: impl AsRef<[u8]>) -> Result<()> {
         let (name, value) = (copy(name), copy(value));
         let number = self.number_write().await?;

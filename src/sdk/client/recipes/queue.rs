@@ -1,15 +1,19 @@
 //! Calls that wait in the queue of a lock or an election.
 //!
 //! The call stays open for the whole wait. If the member fails, the client repeats the call on
-//! another member with the same session and suffix, which finds the claim and keeps its place. If
-//! the member has only failed a health check, the old call stays open beside the new one, because
-//! cancelling it would make that member withdraw the claim.
+//! another member. The new call has the same session and suffix, so it finds the existing claim,
+//! which keeps its position in the queue. If the first member has only failed a health check, the
+//! client leaves the old call open too, because cancelling the old call would make that member
+//! withdraw the claim.
 //!
 //! **Only the newest call's answer counts.** Each call has a number, and the cluster stores the
-//! highest number that it has seen for the claim. A cancelled call withdraws the claim only if it
-//! has that number. If an older call is answered first, the newest is still open. Accepting the
-//! answer would cancel the newest call, and its member would withdraw the claim that was just
-//! granted. So the client asks once more, with a higher number.
+//! highest number that it has seen for the claim. Cancelling a call withdraws the claim only if the
+//! call has that highest number.
+//!
+//! Suppose that an older call reports the grant while the newest call is still open. If the client
+//! accepted that answer, it would cancel the newest call, and so withdraw the claim that was just
+//! granted. Instead, the client makes one more call with a higher number, and waits for that call's
+//! answer.
 
 use std::time::Duration;
 
@@ -23,12 +27,13 @@ use crate::{
     wire::{Address, HasHeader as _, UnaryRequest, millis},
 };
 
-/// The member enforces a wait's time limit. The client gives up by itself only this much later.
+/// Normally the member enforces a wait's time limit. If the member doesn't answer, the client gives
+/// up this long after the limit.
 const GRACE: Duration = Duration::from_millis(500);
 /// The longest wait limit that members accept. The client enforces longer limits itself.
 const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// If the claim was seen waiting within this time, a timeout is reported as contention without a
-/// further health check.
+/// If the claim was seen waiting this recently, the client blames a timeout on other lock holders,
+/// without first checking the member's health.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent open calls for one wait.
 const OPEN_MAX: usize = 3;
@@ -41,7 +46,7 @@ pub(crate) struct QueueWait<'a> {
     pub(crate) session: &'a Session,
     /// The time that is left.
     pub(crate) bound: Option<Duration>,
-    /// The cluster has just reported that the claim waits behind others.
+    /// The cluster has just reported that the claim is queued behind other claims.
     pub(crate) queued: bool,
 }
 
@@ -61,8 +66,8 @@ enum Turn<A> {
 }
 
 impl QueueWait<'_> {
-    /// Waits until the claim is granted. `request` makes the request, given the milliseconds left
-    /// (0: no bound) and the number of the attempt.
+    /// Waits until the claim is granted. `request` builds each attempt's request from two
+    /// arguments: the milliseconds left (0 means no limit), and the attempt's number.
     pub(crate) async fn granted<Q: UnaryRequest>(&self, request: impl Fn(u64, u64) -> Q) -> Result<Q::Answer> {
         let dispatcher = self.client.dispatcher();
         let deadline = self.bound.map(|bound| Instant::now() + bound);
@@ -93,8 +98,9 @@ impl QueueWait<'_> {
                 Turn::Failed(error) => return Err(error),
                 Turn::OutOfTime => {
                     drop(open);
-                    // A member without a leader also reports a timeout. So blame contention only if
-                    // the claim was recently seen waiting, or the member passes a health check.
+                    // A member without a leader also reports a timeout. So blame the timeout on
+                    // other lock holders only if the claim was recently seen waiting, or the member
+                    // passes a health check.
                     let is_recent = self.queued && self.bound.is_some_and(|bound| bound < CONTENTION_AGE_MAX);
                     return Err(self.timed_out(is_recent || dispatcher.in_touch(&address).await, &cause));
                 }

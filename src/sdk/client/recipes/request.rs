@@ -1,4 +1,4 @@
-//! The locks that a caller asks for, and the protocol's messages for them.
+//! Describes the locks that a caller asks for, and builds the protocol messages that request them.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::{
 #[derive(Clone, Debug)]
 pub(super) struct LockRequest {
     pub(super) client: Client,
-    /// The names in the caller's order. Names without a mode of their own use `mode`.
+    /// The locks' names, in the order that the caller gave. A name whose mode is `None` uses the
+    /// field `mode`.
     pub(super) locks: Vec<(Bytes, Option<LockMode>)>,
     pub(super) mode: LockMode,
     pub(super) session: Option<Session>,
@@ -55,7 +56,7 @@ impl LockRequest {
         self.locks.len() != 1
     }
 
-    /// The time that is left of the wait, if it has a limit.
+    /// The time that remains until the wait's limit, or `None` if the wait has no limit.
     pub(super) fn left(&self, began: Instant) -> Option<Duration> {
         self.wait.map(|wait| wait.saturating_sub(began.elapsed()))
     }

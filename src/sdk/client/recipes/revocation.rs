@@ -1,4 +1,4 @@
-//! Notices that a claim is gone: released by force, or with its session.
+//! Notices when a claim is deleted, because it was released by force or its session ended.
 
 use std::time::Duration;
 
@@ -46,8 +46,8 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
     }
 }
 
-/// Waits until the watched key is deleted. Fails if the watch ends first, with its error if it has
-/// one.
+/// Waits until the watched key is deleted. Fails if the watch ends first. The `Err` holds the
+/// watch's error, if there was one.
 async fn ends(watcher: &mut Watcher) -> Result<(), Option<Error>> {
     loop {
         match watcher.next().await {

@@ -12,7 +12,8 @@ use crate::{
     wire::millis,
 };
 
-/// Returns the first waiter once it has outranked `leader` for `after`. Cancel safe.
+/// Waits until the first waiter has had a higher priority than `leader` for the duration `after`,
+/// and returns that waiter's claim. Cancel safe.
 pub(super) async fn successor(session: &Session, leader: &Claim, after: Duration) -> Result<Claim> {
     let (name, token, after_ms) = (&leader.name, leader.token, millis(after));
     let wait = QueueWait { name: name.clone(), client: session.client(), session, bound: None, queued: false };

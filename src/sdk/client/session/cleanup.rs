@@ -1,8 +1,9 @@
 //! Background cleanup: closes dropped sessions, and releases dropped claims.
 //!
-//! A destructor can't wait, and may run outside the runtime. So it hands the work to a task that
-//! the client started. The task keeps retrying during an outage: the cluster's clock stops
-//! meanwhile, so a claim that is left behind would block its lock for a whole TTL afterwards.
+//! A destructor can't wait, and may run outside the runtime. So the destructor hands the work to a
+//! task that the client started. The task keeps retrying during an outage. Sessions don't expire
+//! during an outage, because the cluster's clock stops. So a claim that was left behind could still
+//! block its lock for a whole TTL after the outage.
 
 use std::{
     sync::{Arc, OnceLock},
@@ -24,14 +25,16 @@ use crate::{
     wire::UnaryRequest,
 };
 
-/// The timeout of one attempt, including its retries. A flush waits for the first attempt.
+/// The timeout of one cleanup attempt, which is one call with all of that call's retries.
+/// `Client::flush` waits for each cleanup's first attempt.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
 /// How long cleanups keep retrying after their client was dropped. The limit keeps them from piling
 /// up if the cluster is gone for good.
 const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
-/// Pauses after which the client repeats a release. The request of an abandoned wait may arrive
-/// after the release, on a connection that had stalled.
+/// The pauses after which the client repeats a release. Repeating is necessary because an abandoned
+/// lock request may be stuck on a stalled connection, and reach the cluster after the first
+/// release.
 const RELEASE_AGAIN_AFTER: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(7)];
 
 /// A session or a claim to release in the background.
@@ -41,8 +44,8 @@ pub(crate) enum Cleanup {
         session: SessionId,
         ttl: Duration,
     },
-    /// Closes a session whose opening request, which carried a claim, got no response. That request
-    /// may still arrive, so the close is repeated.
+    /// Closes a session that may or may not exist: the request to open it and make its first claim
+    /// got no response. That request may still reach the cluster later, so the close is repeated.
     Abandon {
         session: SessionId,
     },
@@ -51,7 +54,8 @@ pub(crate) enum Cleanup {
         session: SessionId,
         token: Token,
     },
-    /// Withdraws the claim of a cancelled wait, which the cluster may or may not have received yet.
+    /// Withdraws the claim of a cancelled wait. The request that makes the claim may not have
+    /// reached the cluster yet.
     Withdraw {
         name: Bytes,
         session: SessionId,
@@ -61,7 +65,7 @@ pub(crate) enum Cleanup {
     Flush(UnboundedSender<()>),
 }
 
-/// Queues a cleanup when it is dropped, unless it was disarmed.
+/// A guard that queues its cleanup when the guard is dropped, unless `disarm` was called.
 #[derive(Debug)]
 pub(crate) struct CleanupGuard {
     queue: UnboundedSender<Cleanup>,
@@ -90,20 +94,22 @@ impl Drop for CleanupGuard {
 /// The state that all cleanups of a client share.
 struct Cleaner {
     dispatcher: Arc<Dispatcher>,
-    /// In a long outage, only the cleanup that holds this lock retries. The others wait for it.
+    /// In a long outage, only the cleanup that holds this mutex retries. The other cleanups wait
+    /// for the mutex.
     turn: Mutex<()>,
     /// When the last clone of the client was dropped.
     orphaned: OnceLock<Instant>,
 }
 
-/// A guard that a cleanup holds during its first attempt. Flushes wait until it is dropped.
+/// A guard that a cleanup holds during its first attempt. Flushes wait until the guard is dropped.
 type FirstAttempt = Option<OwnedRwLockReadGuard<()>>;
 
 /// Starts the cleanups from the queue, until the client is gone.
 pub(super) async fn run(dispatcher: Arc<Dispatcher>, mut queue: UnboundedReceiver<Cleanup>) {
     let cleaner = Arc::new(Cleaner { dispatcher, turn: Mutex::default(), orphaned: OnceLock::new() });
-    // Each cleanup holds a read lock during its first attempt. A flush waits for those by taking
-    // the write lock. It first swaps in a new lock, so that it doesn't delay later cleanups.
+    // Each cleanup holds a read lock during its first attempt. A flush takes the write lock, and so
+    // waits for those attempts. Before that, the flush installs a new `RwLock` for later cleanups,
+    // so that it doesn't delay them.
     let mut running = Arc::new(RwLock::new(()));
     while let Some(cleanup) = queue.recv().await {
         let earlier = matches!(cleanup, Cleanup::Flush(_)).then(|| std::mem::take(&mut running));
@@ -142,10 +148,11 @@ impl Cleaner {
         }
     }
 
-    /// Sends a cleanup several times, because the request that it undoes may still be in flight.
+    /// Sends a cleanup request several times, because the original request, which the cleanup must
+    /// undo, may still be in flight.
     async fn repeat<Q: UnaryRequest>(&self, request: Q, mut first: FirstAttempt) {
-        // A refusal may mean that the cleanup overtook that request. Repeat it at once, because an
-        // exiting program can't wait for the pauses below.
+        // A refusal may mean that the cleanup arrived before the original request. Repeat the
+        // cleanup at once, because an exiting program can't wait for the pauses below.
         if self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await.is_some() {
             self.retry_until_answered(request.clone(), ATTEMPT_TIME_MAX, &mut first).await;
         }

@@ -1,4 +1,5 @@
-//! The client and its builder. Its methods for keys, locks and the rest are in `api` and `recipes`.
+//! The client and its builder. The client's methods for keys, locks and other features are in `api`
+//! and `recipes`.
 
 use std::{
     collections::BTreeMap,
@@ -57,7 +58,7 @@ impl ClientBuilder {
     }
 
     /// Uses TLS for all connections. Endpoints may then be written `https://host:port`,
-    /// `http://host:port` or `host:port`: all mean the same.
+    /// `http://host:port` or `host:port`. All three forms use TLS.
     pub fn tls(mut self, options: TlsOptions) -> Self {
         self.tls = Some(options);
         self
@@ -71,16 +72,16 @@ impl ClientBuilder {
     }
 
     /// Adds the servers' spans to the caller's trace. The client calls `current` in the calling
-    /// task. It must return the value of a `traceparent` header (W3C Trace Context), or `None`.
-    /// With the OpenTelemetry crates, return the value that `TraceContextPropagator` injects for
-    /// the current context.
+    /// task. `current` must return the value of a `traceparent` header (W3C Trace Context), or
+    /// `None`. With the OpenTelemetry crates, return the value that `TraceContextPropagator`
+    /// injects for the current context.
     pub fn traceparent(mut self, current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
         self.traces = Traces::new(current);
         self
     }
 
-    /// Makes the client. Connections are made when needed: this succeeds also while no member can
-    /// be reached. Must be called within a tokio runtime.
+    /// Makes the client. The client connects only when it needs to, so this succeeds even if no
+    /// member can be reached. Must be called within a tokio runtime.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint, for unusable TLS files, and for
@@ -110,7 +111,8 @@ pub struct Client {
     freshness: Freshness,
 }
 
-/// Dropped with the client's last clone, which ends the background tasks.
+/// The state that a client's clones share. When the last clone is dropped, the background tasks
+/// end.
 #[derive(Debug)]
 struct Shared {
     dispatcher: Arc<Dispatcher>,
@@ -122,7 +124,8 @@ struct Shared {
 
 impl Client {
     /// Connects with default settings, and returns once a member has answered. Endpoints are
-    /// `http://host:port` or `host:port`. One is enough: the client discovers the others.
+    /// `http://host:port` or `host:port`. One endpoint is enough, because the client discovers the
+    /// other members.
     ///
     /// # Errors
     /// [`Error::InvalidArgument`] for an invalid endpoint, [`Error::Unavailable`] if no member
@@ -168,8 +171,9 @@ impl Client {
         &self.shared.dispatcher
     }
 
-    /// How often the client has moved to another cluster, as after a restore. It moves when no
-    /// member of its cluster answers, and another cluster has a leader at their addresses.
+    /// How often the client has moved to another cluster, as after a restore. The client moves when
+    /// no member of its cluster answers, and a different cluster that has a leader answers at the
+    /// same addresses.
     pub fn cluster_changes(&self) -> u64 {
         self.shared.dispatcher.moves()
     }
@@ -201,7 +205,8 @@ impl Client {
     }
 
     /// Refuses a request that needs a higher feature level than the cluster has. Older members
-    /// would ignore its unknown fields, and run a different request.
+    /// would ignore the fields that they don't know, and so do something other than what the caller
+    /// asked for.
     ///
     /// # Errors
     /// [`Error::Refused`] with the reason `LEVEL_TOO_LOW`, or the error from reading the level.
@@ -223,15 +228,16 @@ impl Client {
     }
 
     /// Waits until the client has sent the releases of all sessions, locks and waits that were
-    /// dropped so far. Call it before the program exits, or they stay until their TTL expires. In
-    /// an outage it takes up to a minute. Cancel safe.
+    /// dropped so far. Call this before the program exits; otherwise those sessions and claims may
+    /// remain until their TTL expires. During an outage, the call takes up to a minute. Cancel
+    /// safe.
     pub async fn flush(&self) {
         let (done, mut flushed) = mpsc::unbounded_channel();
         drop(self.clean_up_later(Cleanup::Flush(done)));
         flushed.recv().await;
     }
 
-    /// Returns a guard that queues this cleanup when it is dropped.
+    /// Returns a guard that queues `cleanup` when the guard is dropped.
     pub(crate) fn clean_up_later(&self, cleanup: Cleanup) -> CleanupGuard {
         CleanupGuard::new(self.shared.cleanups.clone(), cleanup)
     }

@@ -23,8 +23,8 @@ use crate::{
     wire::millis,
 };
 
-/// Maximum number of writes in flight: half of the replies that the cluster remembers for a
-/// session.
+/// Maximum number of writes in flight for one session. This is half the number of replies that the
+/// cluster remembers for a session.
 const WRITES_IN_FLIGHT_MAX: usize = 32;
 
 /// How to open a session.
@@ -41,8 +41,8 @@ impl Default for SessionOptions {
 }
 
 impl SessionOptions {
-    /// Creates the default options: a TTL of 10 s, and this program and its process id as the
-    /// owner.
+    /// Creates the default options: the TTL is 10 s, and the owner is this program's name and
+    /// process id.
     pub fn new() -> Self {
         Self::default()
     }
@@ -66,12 +66,12 @@ impl SessionOptions {
     }
 }
 
-/// A session that renews itself until it is closed, dropped or lost. Cheap to clone; when the last
-/// clone is dropped it is closed in the background (call [`Session::close`] to be sure before the
-/// program ends).
+/// A session that renews itself until it is closed, dropped or lost. Cheap to clone. When the last
+/// clone is dropped, the session is closed in the background. To be sure that the session is closed
+/// before the program exits, call [`Session::close`].
 ///
-/// It counts its own lease: see [`Session::remaining`]. Once the client considers a session over,
-/// it stays over.
+/// The client tracks the session's lease locally: see [`Session::remaining`]. Once the client
+/// considers a session over, the session never becomes valid again.
 #[derive(Clone, Debug)]
 pub struct Session {
     inner: Arc<Inner>,
@@ -98,7 +98,7 @@ impl Client {
         self.open_session_within(&options, None).await
     }
 
-    /// Opens a session within the time that is left of a wait.
+    /// Opens a session as part of a wait. `left` is the time that remains of that wait.
     pub(crate) async fn open_session_within(
         &self,
         options: &SessionOptions,
@@ -110,7 +110,8 @@ impl Client {
         Ok(self.adopt(answer.body.session_id, answer.body.ttl_ms, answer.sent))
     }
 
-    /// Starts renewing a session that a request, sent at `sent`, has just opened.
+    /// Starts renewing a session that was just opened. `sent` is when the request to open it was
+    /// sent.
     pub(super) fn adopt(&self, id: SessionId, ttl_ms: u64, sent: Moment) -> Session {
         let ttl = Duration::from_millis(ttl_ms);
         let lease = Arc::new(Lease::new(id, ttl, sent));
@@ -130,8 +131,8 @@ impl Client {
     }
 }
 
-/// Converts a failure to open a session. A session that may have been opened is of no use to the
-/// caller, which can simply try again.
+/// Converts a failure to open a session. An unknown outcome becomes `Unavailable`: even if a
+/// session was opened, the caller can't use it, and can safely try again.
 pub(super) fn not_opened(failure: Failure) -> Error {
     match failure.error {
         Error::Unknown { message } => Error::Unavailable { message },
@@ -140,7 +141,7 @@ pub(super) fn not_opened(failure: Failure) -> Error {
 }
 
 impl Session {
-    /// The session's id. Any client that knows it can act for the session.
+    /// The session's id. Any client that knows the id can act for the session.
     pub fn id(&self) -> SessionId {
         self.inner.lease.id
     }
@@ -157,9 +158,10 @@ impl Session {
 
     /// How long the session is certainly alive without another renewal; zero once it is over.
     ///
-    /// The lease starts when the last acknowledged renewal was sent. It uses a monotonic clock, one
-    /// that runs during suspension if the system has it. The client subtracts an allowance for
-    /// clock drift: 1 % of the TTL, at least 5 ms.
+    /// The lease starts when the last acknowledged renewal was sent. Time is measured on a
+    /// monotonic clock. If the system has a clock that keeps running while the machine is
+    /// suspended, the client uses that clock too. The client subtracts an allowance for clock
+    /// drift: 1 % of the TTL, at least 5 ms.
     pub fn remaining(&self) -> Duration {
         self.inner.lease.remaining()
     }
@@ -170,12 +172,12 @@ impl Session {
     }
 
     /// Renews the session now, and waits until the renewal is acknowledged: [`Session::remaining`]
-    /// is then nearly a whole TTL. Sessions renew themselves; call this before long work, to start
-    /// with a full lease, or to check that the cluster is reachable.
+    /// is then nearly a whole TTL. Sessions renew themselves, so you need this call only to start
+    /// long work with a full lease, or to check that the cluster is reachable.
     ///
-    /// A renewal takes one round through the log. With many sessions, members gather renewals for
-    /// up to a tenth of the shortest TTL, half a second at most. Tries again until the session is
-    /// over; there is no other deadline. Cancel safe.
+    /// A renewal must be committed to the Raft log. If there are many sessions, a member may delay
+    /// renewals in order to batch them, by up to a tenth of the shortest TTL and at most half a
+    /// second. The call retries until the session is over; there is no other deadline. Cancel safe.
     ///
     /// # Errors
     /// [`Error::SessionLost`] if the session is over, or ends before a renewal is acknowledged.
@@ -193,14 +195,14 @@ impl Session {
         }
     }
 
-    /// Waits until the session is over. Returns no later than the session could expire in the
-    /// cluster. Cancel safe.
+    /// Waits until the session is over. If renewals fail, this returns no later than the earliest
+    /// time at which the cluster could expire the session. Cancel safe.
     pub async fn lost(&self) -> Loss {
         self.inner.lease.lost().await
     }
 
     /// Closes the session, which deletes its keys and claims. Closing again does nothing. For this
-    /// client the session ends as soon as this is called, even if it fails. If the cluster is
+    /// client the session ends as soon as this is called, even if the call fails. If the cluster is
     /// unreachable, the client retries in the background; at worst the session expires.
     ///
     /// # Errors
@@ -231,14 +233,14 @@ impl Session {
         }
     }
 
-    /// Whether the session was closed or left to expire, so that its claims need no separate
+    /// Whether the session was closed or left to expire. In both cases its claims need no separate
     /// release.
     pub(crate) fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Relaxed)
     }
 
-    /// Closes the session, and returns the number of deleted keys, or `None` if it was closed
-    /// before.
+    /// Closes the session, and returns the number of deleted keys, or `None` if the session was
+    /// already closed.
     pub(crate) async fn close_counting(&self) -> Result<Option<u64>> {
         let inner = &self.inner;
         inner.lease.end(Loss::Closed);
@@ -266,7 +268,8 @@ impl Session {
         self.inner.close_soon();
     }
 
-    /// The cleanup that withdraws the claim to `name` that this session made, or was about to make.
+    /// Returns the cleanup that withdraws this session's claim on `name`. The claim may not have
+    /// reached the cluster yet.
     pub(crate) fn withdrawal(&self, name: &Bytes, suffix: &Bytes) -> Cleanup {
         Cleanup::Withdraw { name: name.clone(), session: self.id(), suffix: suffix.clone() }
     }
@@ -283,7 +286,7 @@ impl Session {
     }
 }
 
-/// The sequence number by which the cluster recognizes a retry of a write in flight.
+/// The sequence number of a write in flight. The cluster uses the number to recognize retries.
 pub(crate) struct WriteNumber<'a> {
     pub(crate) id: v1::RequestId,
     _permit: SemaphorePermit<'a>,

@@ -1,13 +1,13 @@
 //! Tracks how long a session is certainly alive.
 //!
 //! The cluster ends a session no earlier than one TTL after it received the last acknowledged
-//! renewal. The client knows only when it *sent* that renewal, which is earlier. So it counts from
-//! there, and subtracts an allowance for clock drift: 1 % of the TTL, at least 5 ms. The lease
-//! therefore ends in the client before it can end in the cluster, as long as clock rates differ by
-//! less than the allowance.
+//! renewal. The client knows only when it *sent* that renewal, which is earlier. So the client
+//! measures the TTL from the time of sending, and subtracts an allowance for clock drift: 1 % of
+//! the TTL, at least 5 ms. The lease therefore ends in the client before it can end in the cluster,
+//! as long as clock rates differ by less than the allowance.
 //!
-//! A lapsed lease never comes back, even if the cluster has kept the session: the application may
-//! have acted on the loss.
+//! A lapsed lease never comes back, even if the cluster has kept the session, because the
+//! application may already have reacted to the loss.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 use crate::call::{Moment, SessionId};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
-/// The longest limit on renewals. A longer one could overflow the clocks.
+/// The longest time that `limit_renewals` honours. A longer time could overflow the clocks.
 const LIMIT_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// How a session, a lock or a leadership ended.
@@ -30,10 +30,10 @@ pub enum Loss {
     Expired,
     /// This client closed the session or released the claim.
     Closed,
-    /// The claim is gone in the cluster: released by force, or with its session.
+    /// The cluster has deleted the claim, because it was released by force or its session ended.
     Revoked,
     /// The lock has reached its [`max_hold`](crate::Lock::max_hold). The client has stopped
-    /// renewing, and the work has the rest of the lease to stop.
+    /// renewing the session. The work must stop before the rest of the lease runs out.
     HeldTooLong,
 }
 
@@ -42,12 +42,13 @@ pub(crate) fn drift_allowance(ttl: Duration) -> Duration {
     (ttl / 100).max(DRIFT_ALLOWANCE_MIN)
 }
 
-/// How often a session of this TTL is renewed: two renewals may fail before its lease runs out.
+/// The interval between renewals of a session with this TTL. It is short enough that two renewals
+/// can fail before the lease runs out.
 pub(crate) fn renewal_period(ttl: Duration) -> Duration {
     ttl / 3
 }
 
-/// When a lease ends whose last acknowledged renewal was sent at `sent`.
+/// Returns when a lease ends, given that its last acknowledged renewal was sent at `sent`.
 fn lease_end(sent: Moment, ttl: Duration) -> Moment {
     sent.after(ttl.saturating_sub(drift_allowance(ttl)))
 }
@@ -65,8 +66,8 @@ pub(crate) struct Lease {
 struct State {
     until: Moment,
     over: Option<Loss>,
-    /// When renewals stop because of `max_hold`. It is cleared if the lease ends earlier, so that
-    /// the earlier cause is the one reported.
+    /// When renewals stop because of `max_hold`. If the lease ends before that time, this field is
+    /// cleared, so that the loss isn't reported as `HeldTooLong`.
     limit: Option<Moment>,
 }
 
@@ -77,7 +78,7 @@ impl Lease {
         Self { id, ttl, state: Mutex::new(state), ended: Notify::new() }
     }
 
-    /// Stops the renewals after this time from now.
+    /// Makes the renewals stop once `time` has passed from now.
     pub(crate) fn limit_renewals(&self, time: Duration) {
         let limit = Moment::now().after(time.min(LIMIT_MAX));
         let mut state = self.state.lock();
@@ -92,13 +93,14 @@ impl Lease {
     /// The time until renewals stop, if they have a limit.
     pub(crate) fn until_limit(&self) -> Option<Duration> {
         self.state.lock().limit?;
-        // Called for its side effect: it notices a lapsed lease, and clears a limit that lies after
-        // the lapse.
+        // `remaining` is called for its side effect: it detects a lapsed lease, and clears the
+        // limit if the lease lapsed before the limit was reached.
         self.remaining();
         self.state.lock().limit.map(|limit| limit.left(Moment::now()))
     }
 
-    /// Waits until the lease ends, or its renewals have reached their limit. Cancel safe.
+    /// Waits until the lease ends, or until the time set by `limit_renewals` has passed. Cancel
+    /// safe.
     pub(crate) async fn lost_or_limited(&self) -> Loss {
         loop {
             let left = match (self.until_limit(), self.over()) {

@@ -1,8 +1,8 @@
 //! The client and its sessions.
 //!
 //! A [`Client`] has two background tasks. The [`Renewer`](renewer) keeps all sessions alive on one
-//! stream, and a [`Lease`](lease) tracks how long each is certainly alive. The other task closes
-//! dropped sessions and releases dropped claims ([`Cleanup`]).
+//! stream, and a [`Lease`](lease) tracks how long each session is certainly alive. The other task
+//! closes dropped sessions and releases dropped claims ([`Cleanup`]).
 
 mod cleanup;
 mod client;

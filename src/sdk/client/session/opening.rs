@@ -24,7 +24,7 @@ pub(crate) enum FirstClaims {
     Set(v1::LockAcquireAllRequest),
 }
 
-/// The response of either RPC that opens a session.
+/// The response to opening a session, from either of the two RPCs that can open one.
 struct Opened {
     header: Option<v1::ResponseHeader>,
     session: SessionId,
@@ -39,13 +39,14 @@ impl HasHeader for Opened {
 }
 
 impl Client {
-    /// Opens a session within `left`, and makes its first claims in the same log entry. Returns no
-    /// claims after a retry, or if the member is too old for this: the caller then claims as usual.
+    /// Opens a session within the time `left`, and makes its first claims in the same log entry.
+    /// Returns no claims after a retry, or if the member is too old to support this. The caller
+    /// then makes the claims in a separate request.
     ///
     /// Only the first attempt carries the claims, under a session id that the client picks at
-    /// random. If that attempt fails, the client closes its session and never uses it. So a lost
-    /// answer doesn't block the lock, and a late withdrawal can't hit a claim that the caller
-    /// holds.
+    /// random. If that attempt fails, the client closes that attempt's session and never uses it.
+    /// So a claim whose answer was lost doesn't block the lock, and a late cleanup can't remove a
+    /// claim that the caller holds.
     pub(crate) async fn open_session_with_claims(
         &self,
         options: &SessionOptions,
@@ -77,8 +78,8 @@ impl Client {
         if !retried.into_inner() {
             unanswered.disarm();
         } else if first.only_if_free() {
-            // The caller won't queue, so a claim of the first attempt would make the lock look
-            // held. Close that attempt's session first.
+            // Close the first attempt's session before returning. The caller wants the lock only if
+            // it is free, and a claim left by the first attempt would make the lock look held.
             let plan = self.write("close session", Safety::Idempotent).about(session, 0);
             let _ = self.call(plan, v1::SessionCloseRequest { session_id: session }).await;
         }

@@ -1,14 +1,15 @@
-//! Keeps a client's sessions alive, all of them on one stream.
+//! Keeps all of a client's sessions alive, over one stream.
 //!
-//! Each session is due a third of its TTL after its last renewal was sent; those that are due at
-//! about the same time go in one message. Each message has a deadline for its answer, since a
-//! stream can stall without breaking. If the stream breaks, or an answer is overdue, the next
-//! member is tried at once, and all unacknowledged renewals are sent again with a new send time.
+//! A session's next renewal is due a third of its TTL after the previous renewal was sent. Renewals
+//! that are due at about the same time share one message. Each message has a deadline for its
+//! answer, because a stream can stall without breaking. If the stream breaks or an answer is
+//! overdue, the renewer switches to the next member at once. It resends all unacknowledged renewals
+//! there, and records their new send time.
 //!
-//! When the client moves to another cluster, all sessions are due at once.
+//! When the client moves to another cluster, all renewals become due immediately.
 //!
-//! An explicit renewal makes its session due at once, and returns when a later message is
-//! acknowledged.
+//! `Session::renew` makes that session's renewal due immediately. The call returns when the cluster
+//! has acknowledged a renewal that was sent after the call began.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -31,7 +32,8 @@ use crate::{
 
 /// The protocol's limit for sessions in one renewal message.
 const SESSIONS_PER_MESSAGE_MAX: usize = 1000;
-/// Bounds of a renewal's timeout, which is a third of the smallest TTL in the message.
+/// The lower and upper bound of a renewal's timeout. Within these bounds, the timeout is a third of
+/// the smallest TTL in the message.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(150);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 
@@ -39,8 +41,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) enum RenewerCommand {
     Begin(Arc<Lease>),
-    /// Renew now. The renewer signals the sender on acknowledgement, or drops it if the session
-    /// ends.
+    /// Renews the session now. The renewer sends on the channel when the renewal is acknowledged,
+    /// or drops the channel if the session ends.
     Renew(SessionId, oneshot::Sender<()>),
     Stop(SessionId),
 }
@@ -131,8 +133,8 @@ impl Renewer {
         }
     }
 
-    /// Picks the member for the next renewal. If all were tried in this round, it backs off and
-    /// returns `None`.
+    /// Picks the member for the next renewal. If all members have been tried since the last pause,
+    /// this pauses and returns `None`.
     async fn next_member(&mut self) -> Option<Address> {
         let next = self.dispatcher.pick(Toward::Leader, &self.tried);
         if next.is_none() {
@@ -177,7 +179,8 @@ impl Renewer {
         }
     }
 
-    /// Renews on one stream for as long as that works.
+    /// Sends renewals to this member over one stream, until the stream fails or is no longer
+    /// needed.
     async fn serve(&mut self, address: &Address) -> StreamEnd {
         // While nothing is due, handle commands without opening a stream.
         loop {
@@ -281,8 +284,8 @@ impl Renewer {
         }
     }
 
-    /// Sends the renewals that are due now or soon. Returns false if the stream is full; the rest
-    /// then stay due.
+    /// Sends the renewals that are due now or soon. Returns false if the stream is full; the unsent
+    /// renewals then stay due.
     fn send_due(&mut self, sender: &mpsc::Sender<v1::SessionRenewRequest>) -> bool {
         self.drop_lost();
         let now = Moment::now();
@@ -343,12 +346,13 @@ impl Renewer {
     }
 
     /// Stops renewing sessions that have ended or reached their hold limit. A session whose lease
-    /// lapsed in the client may still be alive in the cluster, so this closes it to free its locks
-    /// at once.
+    /// lapsed in the client may still be alive in the cluster, so the renewer closes such a session
+    /// to free its locks at once.
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
         self.leases.retain(|id, entry| {
-            // Don't close the session: its work may still run, so it must expire by itself.
+            // The hold limit is reached. Let the session expire instead of closing it, because the
+            // work under its lock may still be running.
             if entry.lease.until_limit() == Some(Duration::ZERO) {
                 return false;
             }

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, fmt, sync::Arc};
 
 use tonic::transport::Uri;
 
-/// A member's client port as a URI, `http://host:port`; with TLS `https://host:port`.
+/// The URI of a member's client port: `http://host:port`, or `https://host:port` with TLS.
 #[derive(Clone)]
 pub(crate) struct Address(Arc<Parsed>);
 
@@ -15,7 +15,7 @@ struct Parsed {
 
 impl Address {
     /// Parses `host:port` or `http://host:port`, and with TLS also `https://host:port`. The result
-    /// always has `scheme`, which says whether the client uses TLS.
+    /// always uses the argument `scheme`, which is `https` if the client uses TLS.
     pub(crate) fn parse(endpoint: &str, scheme: &str) -> Result<Self, String> {
         let endpoint = endpoint.trim().trim_end_matches('/');
         let authority = match endpoint.split_once("://") {

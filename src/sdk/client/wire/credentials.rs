@@ -1,4 +1,4 @@
-//! Bearer tokens, which identify a client in addition to its certificate.
+//! Bearer tokens. A client can identify itself with a token as well as with a certificate.
 
 use std::{
     fmt,
@@ -38,13 +38,13 @@ impl Credentials {
         Self { file: None, current: Arc::new(Mutex::new(current)) }
     }
 
-    /// The token in a file, which is read again every few seconds, so that it can be renewed while
-    /// the client lives.
+    /// Uses the token in a file. The client rereads the file every few seconds, so the token can be
+    /// renewed while the client runs.
     pub fn token_file(path: impl Into<PathBuf>) -> Self {
         Self { file: Some(path.into()), current: Arc::default() }
     }
 
-    /// Whether this is a machine token, which only the member that issued it accepts.
+    /// Whether this is a machine token, which is accepted only by the member that issued it.
     pub(super) fn is_machine_token(&self) -> bool {
         let value = self.authorization();
         value

@@ -4,7 +4,8 @@ use std::{error::Error, iter::successors};
 
 use tonic::{Code, Status};
 
-/// The message for a timed-out attempt, whether the transport or the call noticed first.
+/// The message for a timed-out attempt, whether the transport's timer or the client's own timer
+/// fired first.
 pub(crate) const NO_ANSWER: &str = "no answer in time";
 
 /// The start of tonic's message for a plain HTTP response.
@@ -13,8 +14,8 @@ const NO_GRPC: &str = "grpc-status header missing";
 /// tonic's message for a timed-out call, which has the code `Cancelled`.
 const TIMEOUT_EXPIRED: &str = "Timeout expired";
 
-/// Describes a status for users. The transport repeats itself along the chain of sources, so only
-/// the root cause is included.
+/// Describes a status for users. The errors in a transport error's `source` chain repeat each
+/// other, so only the root cause is included.
 pub(crate) fn describe(status: &Status, connected: bool) -> String {
     let cause = sources(status).last().map(ToString::to_string);
     let timed_out = status.code() == Code::DeadlineExceeded || status.message() == TIMEOUT_EXPIRED;

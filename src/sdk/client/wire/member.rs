@@ -1,9 +1,9 @@
 //! All connections to one member.
 //!
 //! Short calls share one connection. Calls that stay open (watches, observers, waits) use separate
-//! connections, with a limited number on each. A server limits the streams per connection, and an
-//! unread stream uses up part of its connection's flow-control window. The separation keeps both
-//! limits from delaying a short call or a renewal.
+//! connections, with a limited number of calls on each. On a shared connection, long calls could
+//! delay a short call or a renewal in two ways: a server limits the streams per connection, and an
+//! unread stream uses up part of its connection's flow-control window.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,11 +29,11 @@ const LONG_CALLS_MAX: usize = 100;
 /// Keepalives detect a dead peer, even on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The flow-control window of a long call. It is small compared with the connection's, so that an
-/// unread stream stalls only itself.
+/// The flow-control window of a long call. It is small compared with the connection's window, so
+/// that an unread stream stalls only itself.
 const LONG_WINDOW_BYTES: u32 = 128 * 1024;
-/// The flow-control window of a short call. It fits the largest usual answer, so that distant
-/// members don't wait for window updates.
+/// The flow-control window of a short call. The largest usual answer fits into it, so that a member
+/// on a high-latency network doesn't have to wait for window updates.
 const SHORT_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Rounds up to whole milliseconds, so that a short time never becomes zero. Timeouts that differ
-/// only by microseconds then also share a header value, which HTTP/2 can compress.
+/// Rounds up to whole milliseconds, so that a short time never becomes zero. Rounding also gives
+/// nearly equal timeouts the same header value, and HTTP/2 compresses repeated values.
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }

@@ -1,11 +1,12 @@
-//! Connections to members, and the messages of `ringfence.v1` on them.
+//! Connections to members, which carry the messages of `ringfence.v1`.
 //!
 //! A [`Member`] is reached in two ways. [Links](links) carry the frequent traffic: short calls,
-//! waits, and the first watches. All other calls use gRPC, as do all calls to a member without
-//! links. This module neither retries calls nor interprets answers.
+//! waits, and a few watches. All other calls use gRPC, as do all calls to a member that doesn't
+//! support links. This module neither retries calls nor interprets answers.
 //!
-//! Only [`dial`] deals with TLS, and with the differences of gRPC in simulation. Links work the
-//! same in simulation, over byte streams that the simulator delays, stalls and breaks.
+//! Only [`dial`] deals with TLS, and with how gRPC differs in the simulation. Links work the same
+//! in the simulation, where they run over byte streams that the simulator delays, stalls and
+//! breaks.
 
 mod address;
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated clients send no credentials"))]

@@ -33,7 +33,8 @@ impl Pool {
         member
     }
 
-    /// Drops the members that aren't in `addresses`. Their open calls continue.
+    /// Drops the connections to members that aren't in `addresses`. Calls that are already open on
+    /// those connections continue.
     pub(crate) fn keep_only(&self, addresses: &[Address]) {
         self.members.lock().retain(|address, _| addresses.contains(address));
     }

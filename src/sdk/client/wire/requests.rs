@@ -1,4 +1,4 @@
-//! The table of unary calls: the gRPC method of each, and whether it may be sent on a link.
+//! The table of unary calls: each call's gRPC method, and whether the call may be sent on a link.
 
 use std::future::Future;
 
@@ -33,8 +33,8 @@ pub(crate) trait UnaryRequest: Clone + Send + Sync + 'static {
         None
     }
 
-    /// Extracts the response from a link's answer. Returns `None` if the answer is of another
-    /// call's type.
+    /// Extracts the response from a link's answer. Returns `None` if the answer belongs to a
+    /// different type of call.
     fn from_link(_answer: Answer) -> Option<Self::Answer> {
         None
     }

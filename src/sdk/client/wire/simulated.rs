@@ -1,5 +1,5 @@
-//! Opens connections and classifies their failures in simulation, where there is no TLS, and gRPC
-//! carries messages instead of bytes.
+//! Opens connections and classifies their failures in the simulation. The simulation has no TLS,
+//! and its gRPC carries messages instead of bytes.
 
 use std::{future::Future, time::Duration};
 
@@ -67,7 +67,7 @@ impl Caller {
     }
 }
 
-/// Makes a short call to a member. The simulator may inject a fault into it.
+/// Makes a short call to a member. The simulator may inject a fault into the call.
 pub(crate) async fn send<Q, T, F>(to: &Address, request: Q, call: impl Fn(Q, Caller) -> F) -> Result<T, Status>
 where
     Q: Clone,

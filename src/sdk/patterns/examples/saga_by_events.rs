@@ -1,7 +1,9 @@
-//! A saga without a coordinator: stock, bank and shipping react to each other's events.
+//! A saga without a coordinator: three services (stock, bank and shipping) react to each other's
+//! events.
 //!
-//! Start `scripts/cluster`, then run `cargo run -p ringfence-patterns --example saga_by_events`.
-//! Arguments replace the endpoints. Kill it at any moment and run it again: the orders continue.
+//! Start `scripts/cluster`, then run `cargo run -p ringfence-patterns --example saga_by_events`. To
+//! use other endpoints, pass them as arguments. You can kill the program at any time. When you run
+//! it again, the orders continue where they stopped.
 
 use std::time::Duration;
 

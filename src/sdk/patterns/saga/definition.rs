@@ -27,10 +27,11 @@ struct Calls<C> {
     undo: Option<Call<C>>,
 }
 
-/// A list of steps over data of type `D`. Steps reach their services through a context `C`.
+/// A list of steps over data of type `D`. Each step gets a context `C`, through which it calls
+/// external services.
 ///
-/// A step may be called again after it had its effect: pass [`Step::key`] to the service, and let
-/// the service deduplicate by it.
+/// A step may be called again even though it has already taken effect. So pass [`Step::key`] to the
+/// service, and let the service use that key to ignore duplicates.
 #[must_use = "a saga does nothing before `work` or `start`"]
 pub struct Saga<C, D> {
     settings: Settings,
@@ -60,18 +61,20 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         Self { settings, calls: Vec::new(), data: PhantomData }
     }
 
-    /// Begins a definition whose runs keep their input and each step's result, and can wait.
+    /// Begins a definition whose runs keep their input and each step's result. Only such a saga can
+    /// have steps that wait.
     ///
     /// Each step and undo gets `{"input": …, "results": {"STEP": …}}`, and a step returns only its
-    /// own result. So `D` must take any JSON, as `serde_json::Value` does. Ended runs are kept for
-    /// seven days. One version can't be defined both with this and with [`Saga::define`].
+    /// own result. So `D` must accept any JSON, as `serde_json::Value` does. Ended runs are kept
+    /// for seven days. The same version number can't be used both with this function and with
+    /// [`Saga::define`].
     pub fn with_results(name: impl Into<String>, version: u32) -> Self {
         let mut saga = Self::define(name, version).room(256).keep_for(Duration::from_secs(7 * 24 * 3600));
         saga.settings.has_results = true;
         saga
     }
 
-    /// Adds a step and its undo. The undo must succeed if there is nothing to undo.
+    /// Adds a step and its undo. The undo must also succeed if the step never took effect.
     pub fn step<F, A, U, B>(self, name: &str, run: F, undo: U) -> Self
     where
         F: Fn(Arc<C>, Step, D) -> A + Send + Sync + 'static,
@@ -94,7 +97,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self.push(name, run, None, StepKind::Call)
     }
 
-    /// Adds a final step that can't be undone. If it refuses, the steps before it are undone.
+    /// Adds a final step that can't be undone. If this step refuses, the earlier steps are undone.
     pub fn last<F, A>(self, name: &str, run: F) -> Self
     where
         F: Fn(Arc<C>, Step, D) -> A + Send + Sync + 'static,
@@ -103,13 +106,15 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self.push(name, run, None, StepKind::Last)
     }
 
-    /// Adds a step that waits for this long. It needs [`Saga::with_results`].
+    /// Adds a step that waits for the duration `time`. The saga must be defined with
+    /// [`Saga::with_results`].
     pub fn wait(self, name: &str, time: Duration) -> Self {
         self.add(name, StepKind::Pause(time), Calls { run: None, undo: None })
     }
 
-    /// Adds a step that waits for [`Runs::signal`] with its name, whose data is the step's result.
-    /// It needs [`Saga::with_results`].
+    /// Adds a step that waits until [`Runs::signal`] sends a signal with the step's name. The
+    /// signal's data becomes the step's result. The saga must be defined with
+    /// [`Saga::with_results`].
     pub fn wait_for_signal(self, name: &str, timeout: Option<(Duration, OnTimeout)>) -> Self {
         self.add(name, StepKind::Signal(timeout), Calls { run: None, undo: None })
     }
@@ -133,32 +138,32 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
-    /// Sets the timeout of one attempt of the step that was added last, and of its undo. If called
-    /// before the first step, it sets the default for all steps. A slower attempt is dropped and
-    /// retried. 60 s by default.
+    /// Sets the timeout for each attempt of the most recently added step, and for each attempt of
+    /// that step's undo. If called before the first step, it sets the default for all steps. An
+    /// attempt that times out is dropped and retried. 60 s by default.
     pub fn within(mut self, time: Duration) -> Self {
         *self.settings.steps.last_mut().map_or(&mut self.settings.within, |step| &mut step.within) = time;
         self
     }
 
-    /// Limits the time for all attempts of the step that was added last; then the run is undone. If
-    /// called before the first step, it sets the default for all steps. It needs
-    /// [`Saga::with_results`].
+    /// Limits the total time for all attempts of the most recently added step. If the time runs
+    /// out, the run is undone. If called before the first step, it sets the default for all steps.
+    /// The saga must be defined with [`Saga::with_results`].
     pub fn deadline(mut self, time: Duration) -> Self {
         *self.settings.steps.last_mut().map_or(&mut self.settings.deadline, |step| &mut step.deadline) = Some(time);
         self
     }
 
-    /// How many bytes of JSON the steps may add to the input. 1024 by default. For a saga with
-    /// results this is only the reserved space, 256 by default, and records grow beyond it while
-    /// the cluster's state isn't full.
+    /// How many bytes of JSON the steps may add to the input. 1024 by default. For a saga defined
+    /// with `with_results`, the default is 256, and the value isn't a limit but only the space that
+    /// is reserved. A record can grow beyond that space as long as the cluster's state isn't full.
     pub fn room(mut self, bytes: usize) -> Self {
         self.settings.room = bytes;
         self
     }
 
-    /// How long the runs of a dead worker wait until another worker takes them over. 10 s by
-    /// default.
+    /// The TTL of the worker's session. If the worker dies, other workers take over its runs after
+    /// this time. 10 s by default.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.settings.session = self.settings.session.ttl(ttl);
         self
@@ -170,7 +175,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
-    /// How many runs a worker executes at a time; paused and stuck ones don't count. 256 by
+    /// How many runs a worker executes at a time; paused and stuck runs don't count. 256 by
     /// default.
     pub fn at_once(mut self, runs: usize) -> Self {
         self.settings.at_once = runs;
@@ -201,13 +206,15 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
         self
     }
 
-    /// How much of the state the ended runs may take. By default, a quarter of its limit.
+    /// How many bytes of the cluster's state the ended runs may use. The default is a quarter of
+    /// the state's size limit.
     pub fn keep_bytes(mut self, bytes: u64) -> Self {
         self.settings.keep.bytes = Some(bytes);
         self
     }
 
-    /// Calls `observer` for each event of this worker, for metrics and spans. It must not block.
+    /// Calls `observer` for each event of this worker, for metrics and spans. `observer` must not
+    /// block.
     pub fn observe(mut self, observer: impl Fn(Report<'_>) + Send + Sync + 'static) -> Self {
         self.settings.observer = Some(Observer(Arc::new(observer)));
         self
@@ -216,23 +223,24 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
     /// Checks the definition, without a cluster.
     ///
     /// # Errors
-    /// [`Error::Invalid`](crate::Error::Invalid), which names the first fault.
+    /// [`Error::Invalid`](crate::Error::Invalid), which names the first mistake in the definition.
     pub fn check(&self) -> Result<()> {
         self.settings.check()
     }
 
-    /// Starts a worker in the background, and waits until it has joined the others.
+    /// Starts a worker in the background, and waits until it has joined the saga's other workers.
     ///
     /// # Errors
-    /// As [`Saga::check`]; [`Error::Conflict`](crate::Error::Conflict) if the version was used with
-    /// the other format; [`Error::Client`](crate::Error::Client) if the cluster is unreachable or
-    /// refuses the worker. Once started, the worker keeps retrying during outages.
+    /// As [`Saga::check`]; [`Error::Conflict`](crate::Error::Conflict) if this version number was
+    /// first used with `define` and is now used with `with_results`, or the reverse;
+    /// [`Error::Client`](crate::Error::Client) if the cluster is unreachable or refuses the worker.
+    /// Once started, the worker keeps retrying during outages.
     pub async fn work(&self, client: &Client, context: Arc<C>) -> Result<Worker> {
         self.check()?;
         Worker::start(client, self.settings.clone(), Box::new(Bound { context, calls: self.calls.clone() })).await
     }
 
-    /// Starts a run, or finds the one that has this id. See [`Runs::start`].
+    /// Starts a run, or returns the existing run with this id. See [`Runs::start`].
     ///
     /// # Errors
     /// As [`Runs::start`].

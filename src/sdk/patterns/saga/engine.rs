@@ -25,11 +25,11 @@ use crate::error::{Error, Result};
 
 /// The pause after a failed call to the cluster, and between checks for workers of newer versions.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// A persistent error is logged this often, and counts as resolved after twice this time without a
-/// recurrence.
+/// The interval at which a persistent error is logged. The error counts as resolved if it doesn't
+/// recur for two intervals.
 const TROUBLE_INTERVAL: Duration = Duration::from_secs(10);
-/// How many new runs a worker admits at a time. So a started run never queues for a slot behind
-/// more than this many new ones.
+/// How many new runs a worker admits at a time. A run that is already in progress therefore never
+/// waits for a slot behind more than this many new runs.
 const ADMISSIONS: usize = 32;
 /// How many shares load their records at a time. This limits memory use when there are many waiting
 /// runs.
@@ -104,7 +104,7 @@ impl Engine {
     }
 
     /// Whether no live worker has a higher version. Only the highest version takes new runs, so
-    /// that older ones can drain.
+    /// that older versions can finish their runs and be shut down.
     pub(super) fn is_newest(&self) -> bool {
         self.is_newest.load(Ordering::Relaxed)
     }
@@ -119,9 +119,12 @@ impl Engine {
         &self.tallies[share as usize]
     }
 
-    /// Returns the number of calls that a move of the share would wait for, or `None` if the share
-    /// should stay. The share's other runs pause during that wait, so a busy share moves only if
-    /// this worker has no free slot for them anyway.
+    /// Returns how many calls in flight would have to finish before the share could move to another
+    /// worker. Returns `None` if the share should stay.
+    ///
+    /// While those calls finish, the share's other runs are paused. So a share with calls in flight
+    /// moves only if this worker has no free slot, in which case the other runs would be waiting
+    /// anyway.
     pub(super) fn cost_of_move(&self, share: u32) -> Option<usize> {
         let calls = self.tally(share).calls.load(Ordering::Relaxed);
         (calls == 0 || self.slots.available_permits() == 0).then_some(calls)

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of history entries: enough to do and undo 64 steps, with some failures. Each
-/// write of the record contains all of them.
+/// write of the record contains the whole history.
 const ENTRIES_MAX: usize = 200;
 pub(super) const SKIPPED: &str = "skipped";
 
@@ -34,7 +34,7 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Appends an entry, or counts it as a repeat of the last one. Returns the number of old entries
+/// Appends an entry, or counts it as a repeat of the last entry. Returns the number of old entries
 /// that were dropped.
 pub(super) fn append(history: &mut Vec<HistoryEntry>, entry: HistoryEntry) -> u32 {
     match history.last_mut() {

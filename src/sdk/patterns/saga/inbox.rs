@@ -1,7 +1,7 @@
 //! The requests under `new/`, `ask/` and `signal/`, grouped by share.
 //!
 //! The inbox is a cache that tells drivers when to act. It may be stale, so every write that
-//! handles a request compares the request's revision.
+//! handles a request checks that the stored request still has the cached revision.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,7 +41,7 @@ pub(super) struct Inbox {
 pub(super) struct Tray {
     /// One map for each `Kind`, keyed by the run's id. Signals are keyed by `ID/NAME`.
     requests: Mutex<[BTreeMap<String, KeyValue>; 3]>,
-    /// The ids whose requests the share's task hasn't seen yet.
+    /// The ids of the runs that have requests which the share's task hasn't seen yet.
     unseen: Mutex<BTreeSet<String>>,
     arrival: Notify,
 }
@@ -69,8 +69,8 @@ impl Inbox {
         let mut watcher = match client.watch(WatchOptions::prefix(prefix).snapshot()).await {
             Ok(watcher) => watcher,
             Err(error) => {
-                // Poll instead, so that the worker's shares make progress even if it is over its
-                // quota of watches.
+                // The watch can't start, so read the requests directly. The worker's shares then
+                // make progress even if the worker has exceeded its quota of watches.
                 read_all(client, prefix).await?.iter().for_each(|kv| deliver(EventKind::Put, kv));
                 return Err(error.into());
             }
@@ -99,8 +99,8 @@ impl Tray {
             self.arrival.notify_one();
         } else {
             self.requests.lock()[kind as usize].remove(entry);
-            // Hold this lock during the check, or the id of a request that arrives meanwhile could
-            // be removed from `unseen`.
+            // Hold this lock during the check. Otherwise a request could arrive just after the
+            // check, and its id would wrongly be removed from `unseen`.
             let mut unseen = self.unseen.lock();
             if !self.has(id) && !self.has_signals(id) {
                 unseen.remove(id);
@@ -112,7 +112,7 @@ impl Tray {
         self.requests.lock()[kind as usize].get(id).cloned()
     }
 
-    /// Whether the id has a start or an operator's request.
+    /// Whether there is a start request or an operator's request for this id.
     pub(super) fn has(&self, id: &str) -> bool {
         let [new, ask, _] = &*self.requests.lock();
         new.contains_key(id) || ask.contains_key(id)
@@ -127,7 +127,7 @@ impl Tray {
         self.requests.lock()[Kind::Signal as usize].range(format!("{id}/")..format!("{id}0")).next().is_some()
     }
 
-    /// The ids of all requests, oldest first.
+    /// The ids of the runs that have requests, oldest request first.
     pub(super) fn ids(&self) -> Vec<String> {
         let requests = self.requests.lock();
         let mut by_age = BTreeSet::new();
@@ -151,7 +151,7 @@ impl Tray {
         }
     }
 
-    /// Waits for requests, and returns their ids. Cancel safe.
+    /// Waits for requests, and returns the ids of their runs. Cancel safe.
     pub(super) async fn arrivals(&self) -> BTreeSet<String> {
         self.arrival.notified().await;
         mem::take(&mut self.unseen.lock())

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::names::check_id;
 
-/// A run at one moment.
+/// A snapshot of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct RunInfo {
@@ -24,15 +24,16 @@ pub struct RunInfo {
     pub state: RunState,
     /// The version of the worker that took the run.
     pub version: Option<u32>,
-    /// The names of the run's steps; empty until a worker has taken it.
+    /// The names of the run's steps; empty until a worker has taken the run.
     pub steps: Vec<String>,
-    /// The index of the step that is being done or undone; the number of steps once all are done.
+    /// The index of the step that is being done or undone. Once all steps are done, it equals the
+    /// number of steps.
     pub at: usize,
-    /// The name of the current step, while the run is open.
+    /// The name of the current step, until the run has ended.
     pub step: Option<String>,
     /// Failed attempts in a row.
     pub failures: u32,
-    /// The last failure, or why the run is stuck or waits.
+    /// The last failure, or the reason why the run is stuck or waiting.
     pub error: Option<String>,
     /// Set if the run needs an operator.
     pub stuck: Option<Stuck>,
@@ -77,8 +78,8 @@ impl RunInfo {
         }
     }
 
-    /// Describes an open run. `signals` lists the stored signals as `ID/NAME`, and must include
-    /// this run's.
+    /// Describes a run that hasn't ended. `signals` lists stored signals as `ID/NAME`, and must
+    /// include all signals for this run.
     pub(super) fn open(
         kv: &KeyValue,
         prefix: &str,

@@ -1,4 +1,4 @@
-//! JSON that people and other programs store: a run's input, and an operator's request.
+//! Parses the JSON that people and other programs store: a run's input, or an operator's request.
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -6,7 +6,8 @@ use serde_json::value::RawValue;
 /// Maximum size of a run's data. Each step rewrites the data, and every member keeps it in memory.
 pub(super) const DATA_BYTES_MAX: usize = 64 << 10;
 
-/// A run's data. It stays text, so that numbers and the order of fields pass unchanged.
+/// A run's data. It is kept as JSON text, so that numbers and the order of fields are preserved
+/// exactly.
 pub(super) type Data = Box<RawValue>;
 
 /// Parses JSON in any encoding that an editor or a shell may produce. Empty input means `null`.
@@ -25,7 +26,7 @@ pub(super) fn parse(bytes: &[u8]) -> Result<Data, String> {
 }
 
 /// Removes whitespace outside strings, so that a record is one line and indentation uses none of
-/// its space.
+/// the record's reserved space.
 pub(super) fn compact(data: Data) -> Data {
     let (mut text, mut in_string, mut is_escaped) = (data.get().to_owned(), false, false);
     text.retain(|letter| {
@@ -44,7 +45,7 @@ pub(super) fn check_size(json: &str) -> Result<(), String> {
 }
 
 /// Returns the input's field `traceparent`, which links the run to the trace of the request that
-/// started it.
+/// started the run.
 pub(super) fn traceparent_in(data: &RawValue) -> Option<String> {
     #[derive(Deserialize)]
     struct Traced {

@@ -1,5 +1,5 @@
-//! Runs the step of a *suspect* alone, so that a crash is blamed on the right run. A suspect is a
-//! run whose workers have died several times without progress.
+//! Executes a *suspect's* step while no other step is executing, so that a crash is blamed on the
+//! right run. A suspect is a run whose workers have died several times without progress.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use tokio::{
     time::timeout,
 };
 
-/// The longest that suspects and other runs wait for each other, because a step may hang.
+/// The longest time that a suspect waits for other runs' steps, or that other runs wait for a
+/// suspect's step. The limit is needed because a step may hang.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -17,7 +18,7 @@ pub(super) struct Isolation {
     all: RwLock<()>,
 }
 
-/// A guard that a driver holds from before a step until its result is stored.
+/// A guard that a driver holds from just before it calls a step until the step's result is stored.
 #[derive(Default)]
 pub(super) struct Pass<'a> {
     _together: Option<RwLockReadGuard<'a, ()>>,

@@ -1,4 +1,5 @@
-//! The keys under `NAME~saga/`, and reads of many of them.
+//! The names of a saga's keys, which begin with `NAME~saga/`, and helpers that read many keys at
+//! once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +64,7 @@ impl Keys {
         self.signals(id) + name
     }
 
-    /// The key that marks a version as having format 2.
+    /// The key that marks a version as using format 2 (`with_results`).
     pub(super) fn format(&self, version: u32) -> String {
         format!("{}~saga/format/v{version}", self.name)
     }
@@ -93,8 +94,8 @@ impl Keys {
     }
 }
 
-/// Returns the part of a key after `prefix`. Returns `None` if that isn't UTF-8, or is so long that
-/// the run's other keys might exceed the size limit.
+/// Returns the part of a key after `prefix`. Returns `None` if that part isn't UTF-8, or is so long
+/// that the run's other keys might exceed the size limit.
 pub(super) fn id_in<'a>(kv: &'a KeyValue, prefix: &str) -> Option<&'a str> {
     str::from_utf8(kv.key.get(prefix.len()..)?).ok().filter(|id| id.len() <= 2048)
 }
@@ -123,7 +124,7 @@ pub(super) async fn read_all(client: &Client, prefix: &str) -> Result<Vec<KeyVal
     }
 }
 
-/// The keys that a transaction of `N` single reads found.
+/// Extracts the results of a transaction that read `N` single keys. An absent key gives `None`.
 pub(super) fn found<const N: usize>(answer: TxnResult) -> [Option<KeyValue>; N] {
     let mut results = answer.results.into_iter();
     std::array::from_fn(|_| match results.next() {

@@ -1,23 +1,30 @@
-//! Sagas: steps that continue where a dead worker stopped, and are undone in reverse.
+//! Sagas. A saga is a list of steps, and a *run* executes those steps for one input. If a worker
+//! dies, another worker continues the run. If a step refuses, the steps are undone in reverse
+//! order. Runs are divided into *shares*, and each share is owned by one worker.
 //!
 //! Invariants:
-//! - A run's record is stored before its first effect.
-//! - Only the holder of the run's share writes the record, and only over the version that it read.
-//! - A record keeps its first size while the run's data fits, so a full state doesn't stop the run.
-//! - All runs and workers of one version have the same format.
-//! - A stored signal is never lost to a timeout: the timeout's write requires that there is none.
+//! - A run's record is stored before the run's first step is called.
+//! - Only the owner of the run's share writes the record, and only if the record hasn't changed
+//!   since that owner read it.
+//! - A record is padded, and keeps its initial size as long as the run's data fits. So the run can
+//!   continue even if the cluster's state is full.
+//! - All runs and workers of one version use the same record format: format 1 with `Saga::define`,
+//!   or format 2 with `Saga::with_results`.
+//! - A timeout never overrides a stored signal, because the transaction that records the timeout
+//!   requires that no signal is stored.
 //!
 //! | file | job |
 //! |---|---|
-//! | `definition`, `settings`, `step` | the application's steps, and the types that a step sees |
-//! | `keys`, `record/`, `history`, `wait` | the records and their transitions, without I/O |
-//! | `input`, `results` | the data of a run |
-//! | `worker`, `engine`, `inbox` | one process: its state, and the requests that it watches |
-//! | `scheduler` | one share: drivers for active runs, and a timer for waiting ones |
-//! | `driver/`, `isolation` | advances one run; runs a step alone if it may crash the worker |
+//! | `definition`, `settings`, `step` | define the application's steps and their types |
+//! | `keys`, `record/`, `history`, `wait` | define the records and their transitions, without I/O |
+//! | `input`, `results` | parse and hold a run's data |
+//! | `worker`, `engine`, `inbox` | hold a worker's state, and watch for requests |
+//! | `scheduler` | starts drivers for a share's active runs, and wakes its waiting runs |
+//! | `driver/` | advances one run |
+//! | `isolation` | executes a step alone if the step may crash the worker |
 //! | `retention` | deletes the oldest ended runs |
-//! | `runs`, `signals`, `info`, `unowned` | starting and listing runs, and the operator's calls |
-//! | `report`, `trace` | a worker's metrics and spans; one trace for each run |
+//! | `runs`, `signals`, `info`, `unowned` | start and list runs, and serve the operator's calls |
+//! | `report`, `trace` | report a worker's metrics and spans, with one trace for each run |
 
 mod definition;
 mod driver;

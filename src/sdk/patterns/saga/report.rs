@@ -22,7 +22,7 @@ pub enum Report<'a> {
         took: Duration,
         /// `done`, `pending`, `refused` or `failed`.
         outcome: &'static str,
-        /// The error, or the reason for the refusal.
+        /// The error, or the reason why the step refused.
         why: Option<&'a str>,
         /// The `traceparent` of the whole run.
         parent: &'a str,
@@ -38,14 +38,14 @@ pub enum Report<'a> {
         why: Option<&'a str>,
         /// The leader's wall clock at the run's start, in milliseconds since 1970.
         started_ms: u64,
-        /// Names the span of the whole run.
+        /// The `traceparent` that identifies the span of the whole run.
         traceparent: &'a str,
         /// The `traceparent` in the run's input.
         parent: Option<&'a str>,
     },
 }
 
-/// The runs in one worker's shares at one moment.
+/// A snapshot of the runs in the shares that one worker owns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WorkerLoad {

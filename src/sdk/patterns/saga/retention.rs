@@ -1,7 +1,7 @@
-//! Deletes the oldest ended runs, by their number, age and size.
+//! Deletes the oldest ended runs when the ended runs exceed a limit on their number, age or size.
 //!
-//! The worker that owns share 0 keeps an index of `done/`, and reads only the new records in each
-//! round. It needs no watch.
+//! The worker that owns share 0 does this in periodic rounds. It keeps an index of the records
+//! under `done/`, and each round reads only the records that are new. No watch is needed.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -23,17 +23,19 @@ const PAUSE_IDLE: Duration = Duration::from_secs(3);
 const OPERATIONS_MAX: usize = 128;
 /// The memory that a member needs for one key besides its name and value, rounded up.
 const KEY_BYTES: u64 = 256;
-/// By default, ended runs may take the state's limit divided by this.
+/// By default, ended runs may use `1 / STATE_PARTS` of the state's size limit.
 const STATE_PARTS: u64 = 4;
-/// If ended runs take less than this, they can't fill the cluster's state, so the worker doesn't
-/// ask for the state's limit.
+/// If ended runs use fewer bytes than this, they can't fill the cluster's state, so the worker
+/// doesn't ask for the state's limit.
 const HARMLESS_BYTES: u64 = 256 << 10;
-/// How long the worker caches the state's limit, which can change with the cluster's members.
+/// How long the worker caches the state's limit, which can change when the cluster's members
+/// change.
 const LIMIT_VALID: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Index {
-    /// The size and end time of each ended run, keyed by its revision and key, so oldest first.
+    /// The size and end time of each ended run. The map's key is the record's revision and key, so
+    /// the oldest run comes first.
     runs: BTreeMap<(Revision, Bytes), (u64, u64)>,
     bytes: u64,
     /// The index has all runs that ended up to this revision.

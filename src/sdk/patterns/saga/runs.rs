@@ -1,4 +1,5 @@
-//! Starting and listing runs, and an operator's requests. None of this needs the definition.
+//! Starts and lists runs, and sends an operator's requests. None of this needs the saga's
+//! definition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +41,7 @@ pub struct Runs {
 /// The answer to an operator's request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// The request was handled. [`Runs::get`] shows where the run is now.
+    /// The request was handled. [`Runs::get`] shows the run's new state.
     Applied,
     /// The request is stored, and the run's next worker will handle it.
     Pending,
@@ -56,14 +57,15 @@ impl Runs {
         Ok(Self { client: client.clone(), keys: Keys { name: name.to_owned() }, reason: None })
     }
 
-    /// Gives a reason for retries, skips and undos. The run's history keeps it.
+    /// Sets the reason to give with later calls of `retry`, `skip` and `undo`. The reason is stored
+    /// in the run's history.
     #[must_use]
     pub fn because(self, reason: impl Into<String>) -> Self {
         Self { reason: Some(reason.into()), ..self }
     }
 
-    /// Starts a run. If the id is known, returns that run and ignores the input, so this is always
-    /// safe to repeat.
+    /// Starts a run. If a run with this id exists, returns that run and ignores the input, so this
+    /// is always safe to repeat.
     ///
     /// # Errors
     /// [`Error::Invalid`] for a bad id, or input over 64 KiB of JSON; [`Error::Client`].
@@ -98,14 +100,15 @@ impl Runs {
         self.keys.workers(&self.client).await
     }
 
-    /// Lists the runs that haven't ended: stuck, then running, then waiting, each oldest first.
+    /// Lists the runs that haven't ended: first the stuck runs, then the running runs, then the
+    /// waiting runs. Within each group, the oldest run comes first.
     ///
     /// # Errors
     /// [`Error::Client`].
     pub async fn open(&self) -> Result<Vec<RunInfo>> {
         let (new, run) = (self.keys.waiting(""), self.keys.runs_of(0));
-        // Read the start requests before the records. Runs move in that direction, so none is
-        // missed.
+        // Read the start requests before the records. A start request turns into a record, never
+        // the reverse, so this order can't miss a run that is taken between the two reads.
         let waiting = read_all(&self.client, &new).await?;
         let open = read_all(&self.client, &self.keys.runs()).await?;
         let (workers, signals) = (self.workers().await?, self.signals(&self.keys.all_signals()).await?);
@@ -159,7 +162,8 @@ impl Runs {
         Ok(stored.iter().filter_map(|kv| id_in(kv, &all)).map(str::to_owned).collect())
     }
 
-    /// Tries the current step or undo again at once. A wait for a time or a signal continues.
+    /// Tries the current step or undo again at once. If the run is waiting for a time or a signal,
+    /// it keeps waiting.
     ///
     /// # Errors
     /// [`Error::NotFound`]; [`Error::Conflict`] if the run has ended or not begun;
@@ -168,7 +172,8 @@ impl Runs {
         self.ask(id, Action::Retry).await
     }
 
-    /// Treats the current step or undo as done. Does nothing if the run has moved on meanwhile.
+    /// Treats the current step or undo as done. Does nothing if the run has meanwhile moved to
+    /// another step or state.
     ///
     /// # Errors
     /// As [`Runs::retry`].
@@ -240,8 +245,8 @@ impl Runs {
         [self.keys.done(id), self.keys.run(id), self.keys.waiting(id)]
     }
 
-    /// Finds a run's key. The id is validated only if none exists, because other programs may have
-    /// stored runs with invalid ids.
+    /// Finds a run's key. The id is validated only if no key is found, because other programs may
+    /// have stored runs with invalid ids.
     pub(super) async fn find(&self, id: &str) -> Result<Place> {
         let txn = self.places(id).into_iter().map(Op::get).fold(Txn::new(), Txn::then);
         let [done, run, new] = found(self.client.kv().txn(txn).await?);
@@ -275,8 +280,8 @@ pub struct Run<D> {
 /// How a run ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome<D> {
-    /// All steps are done. Holds the last step's data or, in a saga with results, the input and all
-    /// results.
+    /// All steps are done. The value is the data that the last step returned. For a saga defined
+    /// with `with_results`, the value has the input and all steps' results.
     Done(D),
     /// All steps that had begun are undone.
     Undone {
@@ -293,20 +298,21 @@ impl<D> Run<D> {
         &self.id
     }
 
-    /// Whether this call of `start` created the run. It is also false if the call was retried after
-    /// a lost response.
+    /// Whether this call of `start` created the run. The result can be false even for a new run, if
+    /// the call was retried after a lost response.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 }
 
 impl<D: DeserializeOwned> Run<D> {
-    /// Waits for the run's end with one watch, also through outages and while the run is stuck.
-    /// Cancel safe.
+    /// Waits until the run has ended, using one watch. The wait continues during outages, and while
+    /// the run is stuck. Cancel safe.
     ///
     /// # Errors
-    /// [`Error::NotFound`] if the run is unknown or forgotten; [`Error::Unreadable`] if its data
-    /// doesn't decode to `D`; [`Error::Client`] if the wait can't begin.
+    /// [`Error::NotFound`] if the run is unknown, or its record was already deleted;
+    /// [`Error::Unreadable`] if its data doesn't decode to `D`; [`Error::Client`] if the wait can't
+    /// begin.
     pub async fn outcome(&self) -> Result<Outcome<D>> {
         let stored = self.end().await?;
         let unreadable = |why| Error::unreadable(&stored.key, why);

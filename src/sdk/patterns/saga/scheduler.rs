@@ -1,4 +1,5 @@
-//! The runs of one share. An active run has a driver, and a waiting one only an entry in a timer.
+//! Schedules the runs of one share. Each active run has a driver. A waiting run has only an entry
+//! in a timer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +24,8 @@ use super::{
 };
 use crate::{error::Result, shards::Share};
 
-/// The timer wakes at least this often, because the wall clock may be adjusted while it sleeps.
+/// The timer wakes at least this often, because the wall clock may be adjusted while the timer
+/// sleeps.
 const TIMER_MAX: Duration = Duration::from_secs(10);
 
 /// Drives the share's runs until the share is handed over or lost.
@@ -83,8 +85,8 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
     }
 }
 
-/// Reads the share's records. Returns those that need a driver, and whether the previous owner
-/// handed the share over cleanly.
+/// Reads the share's records. Returns the records that need a driver, and whether the previous
+/// owner handed the share over cleanly.
 async fn load(engine: &Engine, share: &Share, waiting: &mut Waiting<'_>) -> Result<(BTreeMap<String, KeyValue>, bool)> {
     let (keys, version) = (&engine.settings.keys, engine.settings.version);
     let (prefix, mut open) = (keys.runs_of(share.number()), BTreeMap::new());
@@ -105,13 +107,13 @@ async fn load(engine: &Engine, share: &Share, waiting: &mut Waiting<'_>) -> Resu
         return Ok((open, true));
     }
     // Delete the mark of a clean hand-over before any step runs, because a step may crash this
-    // process.
+    // process, and the next owner must then see that the hand-over wasn't clean.
     let txn = Txn::new().when_holds(share.lock(), share.token()).then(Op::delete(keys.left(version, share.number())));
     let answer = share.session().kv().txn(txn).await?;
     Ok((open, matches!(answer.results.first(), Some(OpResult::Delete(mark)) if mark.deleted > 0)))
 }
 
-/// The runs without a driver, each with the end of its wait.
+/// The runs that have no driver, each with the time at which its wait ends.
 struct Waiting<'a> {
     tally: &'a Tally,
     by_id: BTreeMap<String, Option<u64>>,
@@ -126,7 +128,7 @@ impl Waiting<'_> {
         self.tally.waiting.store(self.by_id.len(), Ordering::Relaxed);
     }
 
-    /// Returns whether the run was waiting.
+    /// Removes a run from the waiting runs. Returns whether the run was among them.
     fn remove(&mut self, id: &str) -> bool {
         let removed = self.by_id.remove_entry(id);
         self.tally.waiting.store(self.by_id.len(), Ordering::Relaxed);
@@ -137,7 +139,7 @@ impl Waiting<'_> {
         true
     }
 
-    /// Sleeps until the first wait may be over, and returns the runs that are due. Cancel safe.
+    /// Sleeps until the earliest wait may be over, and returns the runs that are due. Cancel safe.
     async fn due(&self) -> Vec<String> {
         let Some((first_ms, _)) = self.by_time.first() else { return pending().await };
         sleep(time_until(*first_ms).min(TIMER_MAX)).await;
@@ -146,7 +148,7 @@ impl Waiting<'_> {
     }
 }
 
-/// Resets the share's counts, because its next owner reports these runs from now on.
+/// Resets the share's counts, because the share's next owner reports these runs from now on.
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.tally.waiting.store(0, Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! Finds the cluster for all examples.
 
-/// The endpoints: `RINGFENCE_ENDPOINTS`, separated by commas, or else the local cluster.
+/// Returns the comma-separated endpoints in `RINGFENCE_ENDPOINTS`. If that variable isn't set,
+/// returns the local cluster's endpoints.
 pub fn endpoints() -> Vec<String> {
     match std::env::var("RINGFENCE_ENDPOINTS") {
         Ok(list) => list.split(',').map(str::to_owned).collect(),

@@ -24,7 +24,7 @@ async fn concurrent_calls_are_batched() {
         messages += 1;
     }
     assert!(messages <= 8, "{messages} messages for {} calls", calls.len());
-    // Each answer reaches its caller, in any order.
+    // Each answer reaches the right caller, even if the answers come in a different order.
     calls.reverse();
     front.answer(&link, calls);
     for get in gets {
@@ -37,7 +37,8 @@ async fn concurrent_calls_are_batched() {
 async fn a_broken_link_leaves_a_put_unknown_and_retries_a_get() {
     let mut front = Front::new().await;
     let mut open = None;
-    // The connection closes, or the member ends the link with a status. Neither answers a call.
+    // The connection closes, or the member ends the link with a status. In neither case may the
+    // client treat the link's end as a call's answer.
     for code in [None, Some(Code::InvalidArgument), Some(Code::OutOfRange), Some(Code::Unimplemented)] {
         let (put, get) = (front.put("a"), front.get("b"));
         let mut link = match open.take() {
@@ -81,8 +82,8 @@ async fn the_client_respects_the_members_limit_of_concurrent_calls() {
     let mut puts: Vec<_> = (0..=SENT_MAX).map(|_| front.put("a")).collect();
     let mut link = front.calls().await;
     let mut calls = link.take(SENT_MAX).await;
-    // Calls are sent in order, so the last put waits. Neither it nor a later call may appear on the
-    // link yet.
+    // Calls are sent in order, so the last put is the one over the limit. Neither that put nor any
+    // later call may appear on the link yet.
     let (last, later) = (puts.pop().unwrap(), front.put("b"));
     let given_up = puts.pop().unwrap();
     given_up.abort();
@@ -168,7 +169,7 @@ async fn a_closing_link_takes_no_new_calls_and_answers_its_open_ones() {
     let get = front.get("c");
     let mut next = front.calls().await;
     assert_eq!(front.serve(&mut next, get).await.1, ["c"]);
-    // The old link still delivers its answer, and then the client closes it.
+    // The old link still delivers its answer, and then the client closes that link.
     front.answer(&link, of_second);
     second.await.unwrap().unwrap();
     assert_eq!(link.next().await, None);

@@ -1,4 +1,5 @@
-//! Sessions, locks and latches: renewal, release on drop, and timely notice of a loss.
+//! Tests that sessions, locks and latches are renewed, are released when dropped, and notice a loss
+//! in time.
 
 use std::time::Duration;
 
@@ -54,8 +55,8 @@ async fn a_session_that_the_cluster_ended_is_lost() {
     assert_eq!(error, Error::SessionLost { session: session.id() });
 }
 
-/// An abandoned attempt may claim the lock after its release, when no guard owns it. Simulation
-/// seed 300638 shows this.
+/// An abandoned attempt may reach the cluster after the lock was released, and make a claim that no
+/// guard owns. Simulation seed 300638 shows this.
 #[tokio::test]
 async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
     let (fake, nodes) = cluster();
@@ -202,7 +203,7 @@ async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
     }
     guard.release().await.unwrap();
     assert!(fake.queue(b"l").is_empty());
-    // A claim that another client released is reported as an error.
+    // If another client has released the claim, `release` returns an error.
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
     fake.release(&name("l"), |_| true);
     let error = guard.release().await.unwrap_err();

@@ -1,5 +1,5 @@
-//! Other clusters that answer at the client's addresses: a member that wrongly founds a new
-//! cluster, restores, and stray endpoints.
+//! Tests in which another cluster answers at the client's addresses: because a member wrongly
+//! started a new cluster, because of a restore, or because an endpoint is wrong.
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,8 +37,8 @@ async fn a_wrongly_founded_cluster_neither_ends_a_lock_nor_acknowledges_a_write(
         let client = client(&nodes).await;
         let session = client.open_session(Default::default()).await.unwrap();
         let guard = client.lock("l").session(&session).acquire().await.unwrap();
-        // Member 1 now belongs to a new cluster, but the client still has its address as the
-        // leader's.
+        // Member 1 now belongs to a new cluster, but the client still believes that its leader is
+        // at that address.
         nodes[0].replace(&other_cluster(1));
         // The other members refuse at first, so the client also tries member 1 over a new
         // connection.
@@ -112,7 +112,8 @@ async fn waiters_and_watches_continue_in_a_new_cluster() {
     }
     let wiped = other_cluster(1);
     wiped.put(&Bytes::from("k"), &Bytes::from("new"), None);
-    // Use up the first session ids: two real clusters would never pick the same ones.
+    // Use up the first session ids, so that the fake clusters don't pick the same ids. Two real
+    // clusters never would.
     (0..9).for_each(|_| drop(wiped.close(wiped.open(1))));
     replace_all(&mut nodes, &wiped);
     let guard = waiter.await.unwrap().unwrap();

@@ -1,4 +1,5 @@
-//! Hold limits, settings that don't fit together, and members that lack the newer calls.
+//! Tests of hold limits, of conflicting settings, and of members that don't support the newer
+//! calls.
 
 use std::time::Duration;
 

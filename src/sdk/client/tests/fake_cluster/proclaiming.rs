@@ -1,4 +1,5 @@
-//! Proclaiming through members that lack `ProclaimOnce`, as the fakes and versions before 0.3.0 do.
+//! Tests of proclaiming through members that don't support `ProclaimOnce`. The fake members don't,
+//! and neither do versions before 0.3.0.
 
 use ringfence_client_fake::{client, cluster};
 

@@ -125,8 +125,9 @@ async fn a_write_within_a_session_is_repeated_and_has_one_effect() {
 
 #[tokio::test]
 async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() {
-    // Only `KEY_IS_CLAIM` is final: the cluster stores it for retries, so it proves that the first
-    // attempt failed too.
+    // Only `KEY_IS_CLAIM` is final. The cluster stores that refusal like any reply, and a retry
+    // gets the first attempt's stored reply. So if the retry is refused with `KEY_IS_CLAIM`, the
+    // first attempt wasn't applied either.
     for (reason, is_transient) in
         [("STATE_FULL", true), ("FORBIDDEN", true), ("UNIDENTIFIED", true), ("KEY_IS_CLAIM", false)]
     {
@@ -161,7 +162,7 @@ async fn a_write_that_cannot_be_retried_avoids_members_that_hang() {
             node.faults(call, std::iter::repeat_n(Fault::Hang, 1000));
         }
     }
-    // Each new client starts at a random member, and has heard from none.
+    // Each new client starts at a random member, and hasn't had an answer from any member yet.
     let puts = (0..12).map(|_| {
         let client = builder(&nodes).build().unwrap();
         async move { client.kv().put("a", "1").await }
@@ -206,7 +207,8 @@ async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
             node.faults(call, std::iter::repeat_n(no_leader(), 1000));
         }
     }
-    // The second round asks the member that is down last, since the router is avoiding it.
+    // The router avoids the member that is down, so the second round of attempts tries that member
+    // last.
     let pause = Duration::from_millis(1);
     let policy = RetryPolicy { attempts_max: 6, pause_min: pause, pause_max: pause };
     let client = builder(&nodes).retry(policy).build().unwrap();

@@ -99,8 +99,8 @@ impl Dialer {
     }
 }
 
-/// A placeholder for the simulation's type of the same name, which tells the member when the caller
-/// stops waiting. A real connection does that by itself, so this type does nothing.
+/// A stand-in for the simulation's `Caller`, which tells the member when the caller stops waiting.
+/// A real connection reports that by itself, so this version does nothing.
 pub(crate) struct Caller;
 
 impl Caller {
@@ -137,9 +137,9 @@ pub(crate) fn is_untrusted(status: &Status) -> bool {
     matches!(failure, Some(ConnectFailure::Untrusted(_)))
 }
 
-/// Whether the server rejected the connection because it requires TLS. It then processed no request
-/// from this connection.
+/// Whether the server rejected the connection because it requires TLS. If so, the server processed
+/// no request from this connection.
 pub(crate) fn wants_tls(status: &Status) -> bool {
-    // A member's own status has no source, so this matches only transport errors.
+    // A status that a member sent has no `source` error, so this matches only transport errors.
     sources(status).last().is_some_and(|error: &dyn Error| error.to_string().contains(TLS_ALONE))
 }

@@ -7,8 +7,8 @@ use ringfence_tls::{Connector, Group, Source};
 /// TLS settings. A client that has them makes only TLS connections. See
 /// [`ClientBuilder::tls`](crate::ClientBuilder::tls).
 ///
-/// The client checks the files again when it connects, so they can be renewed while it runs. It
-/// ignores invalid contents until they are fixed.
+/// The client checks the files again when it connects, so certificates can be renewed while the
+/// client runs. If a file has become invalid, the client keeps using the last valid contents.
 #[derive(Clone, Debug, Default)]
 pub struct TlsOptions {
     ca: Option<Source>,

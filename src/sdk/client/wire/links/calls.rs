@@ -1,7 +1,7 @@
 //! Multiplexes calls to one member over one link. Requests made at about the same time share a
 //! message, and so do answers that are ready together.
 //!
-//! When the link breaks, all waiting callers are notified, and the next call opens another.
+//! When the link breaks, all waiting callers are notified, and the next call opens a new link.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque},
@@ -33,11 +33,12 @@ pub(super) struct Unsent;
 /// Maximum number of calls in one message, and the approximate size limit of their requests.
 const CALLS_PER_MESSAGE: usize = 128;
 const MESSAGE_BYTES: usize = 64 << 10;
-/// The number of concurrent calls that a member accepts on one link. It would refuse more, so they
-/// wait in the client.
+/// The number of concurrent calls that a member accepts on one link. The member would refuse
+/// further calls, so those wait in the client.
 const SENT_MAX: usize = 2048;
 
-/// Makes calls on one link. Dropping it ends the link when all calls are answered.
+/// Makes calls on one link. Once the multiplexer is dropped and all calls are answered, the link
+/// closes.
 #[derive(Debug)]
 pub(super) struct Multiplexer {
     opener: Arc<Opener>,
@@ -56,7 +57,8 @@ impl Multiplexer {
         request: &Q,
         timeout: Option<Duration>,
     ) -> Option<Result<Q::Answer, Status>> {
-        // Batched with others, a large call might exceed the member's message limit.
+        // Large calls use gRPC. In a batch with other calls, a large call might exceed the member's
+        // limit on message size.
         let call = request.on_link().filter(|call| call.encoded_len() < MESSAGE_BYTES)?;
         let stream = self.stream()?;
         // 0 means no timeout.
@@ -195,7 +197,8 @@ impl CallStream {
         queue.wake();
     }
 
-    /// Pings the member, with the next calls or with an empty message.
+    /// Pings the member. The next message with calls serves as the ping; if there are no calls, an
+    /// empty message is sent.
     fn ask(&self) {
         let mut queue = self.queue.lock();
         queue.asks = true;
@@ -245,7 +248,7 @@ struct PendingCall {
 }
 
 impl PendingCall {
-    /// Queues a call on the stream, which assigns its id.
+    /// Queues a call on the stream, which gives the call an id.
     fn new(stream: Arc<CallStream>, call: PipelinedCall) -> Self {
         let (sender, reply) = oneshot::channel();
         let id = {
@@ -283,14 +286,14 @@ impl Drop for PendingCall {
     }
 }
 
-/// The stream of outgoing messages. Once closed, it ends when all calls are answered, which ends
-/// the link.
+/// The stream of outgoing messages. After `CallStream::close`, this stream ends as soon as all
+/// calls are answered, and the link then closes.
 struct Outgoing {
     stream: Arc<CallStream>,
     /// The task has yielded, so that other callers could queue their calls.
     yielded: bool,
-    /// The last message carried the only open call. If the next call is alone too, the task sends
-    /// it without yielding, since there is probably nothing to batch.
+    /// The last message carried the only open call. If the next call is also the only open call,
+    /// the task sends it without yielding first, since there is probably nothing to batch.
     lone: bool,
 }
 
@@ -316,7 +319,7 @@ impl Stream for Outgoing {
             return Poll::Pending;
         }
         (self.yielded, self.lone) = (false, lone);
-        // A ping is an empty message, and any other message serves as one too.
+        // This message serves as the ping, whether or not it carries calls.
         queue.asks = false;
         let (mut calls, mut bytes) = (Vec::with_capacity(queue.unsent.len().min(CALLS_PER_MESSAGE)), 0);
         while calls.len() < CALLS_PER_MESSAGE
@@ -332,7 +335,7 @@ impl Stream for Outgoing {
 
 /// Opens the link, and delivers answers to the callers until the link ends.
 async fn serve(stream: Arc<CallStream>, opener: Arc<Opener>) {
-    // Callers get this error if the task is dropped before it sets another.
+    // Callers get this error if the task is dropped before it has recorded the real cause.
     let mut ending = Ending { stream, end: End::Broken(broken("its runtime has ended")) };
     let wire = match opener.open(Kind::Calls).await {
         Ok(Some(wire)) => wire,
@@ -360,8 +363,8 @@ async fn serve(stream: Arc<CallStream>, opener: Arc<Opener>) {
                 ending.stream.answered(message.answers.into_iter().map(|answer| (answer.id, answer.answer)));
             }
             None => break "the member ended it".to_owned(),
-            // This status describes the link's failure, whatever its code. It must not be taken for
-            // any call's answer.
+            // This status describes the link's failure, regardless of its code. It must not be
+            // treated as the answer to any call.
             Some(Err(status)) => break describe(&status, true),
         }
     };

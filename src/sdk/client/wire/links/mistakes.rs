@@ -1,5 +1,5 @@
-//! A planted mistake of links. Only the simulation compiles this file, and the function changes
-//! nothing unless its mistake is enabled.
+//! A bug that the simulation plants in links on purpose. Only the simulation compiles this file.
+//! The function has no effect unless its bug is enabled.
 
 use ringfence_probes::plant;
 

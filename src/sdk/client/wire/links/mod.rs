@@ -1,5 +1,5 @@
-//! [Links](ringfence_link) to one member: one for all calls, and one for each of the first watches.
-//! All other traffic uses gRPC.
+//! The [links](ringfence_link) to one member. All calls share one link, and up to `WATCHES_MAX`
+//! watches each get their own link. All other traffic uses gRPC.
 
 mod calls;
 #[cfg(madsim)]
@@ -28,15 +28,15 @@ use opener::Opener;
 /// Both directions of a watch's stream.
 pub(crate) type OpenWatch = (mpsc::Sender<WatchRequest>, Answers<WatchResponse>);
 
-/// Maximum number of calls that wait for a lock or an election on the link. It is half of the
-/// member's limit, to leave capacity for other calls.
+/// Maximum number of calls that wait for a lock or an election on the link. This is about half of
+/// the member's limit on concurrent calls, which leaves capacity for other calls.
 const WAITS_MAX: usize = 1000;
 /// Maximum number of watches on links. Each has its own link, because a watch that isn't read must
 /// not hold up others.
 const WATCHES_MAX: usize = 2;
 
-/// How long a member may take to say whether it has links. Some proxies never answer an unknown
-/// protocol.
+/// How long a member may take to say whether it supports links. Some proxies never answer an
+/// unknown protocol.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// One member's links.
@@ -60,8 +60,8 @@ impl Links {
         }
     }
 
-    /// Makes a call. `None` means that it definitely didn't run, and must be made over gRPC.
-    /// Dropping the future cancels the call and tells the member.
+    /// Makes a call. `None` means that the call definitely didn't run, and must be made over gRPC.
+    /// Dropping the future cancels the call at the member too.
     pub(super) async fn ask<Q: UnaryRequest>(
         &self,
         request: &Q,
@@ -113,7 +113,8 @@ async fn open(port: Option<Port>, kind: Kind) -> Result<Option<Box<dyn Wire>>, S
     }
 }
 
-/// Whether the request was never sent: no connection could be made, or it broke earlier.
+/// Whether the request was never sent: no connection could be made, or the connection broke before
+/// the request was sent.
 pub(crate) fn is_unsent(status: &Status) -> bool {
     let unreachable = |error: &DialError| matches!(error, DialError::Unreachable { .. });
     dial::is_unconnected(status)

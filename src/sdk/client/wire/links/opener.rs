@@ -1,4 +1,4 @@
-//! Opens links to a member, and remembers whether it supports them.
+//! Opens links to a member, and remembers whether the member supports links.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,8 +8,9 @@ use ringfence_link::{Kind, Wire};
 use tokio::time::Instant;
 use tonic::Status;
 
-/// Bounds of the pause before the client checks again whether a member supports links. The member
-/// may have been stopping or starting, may be older, or may be behind an HTTP-only proxy.
+/// Bounds of the pause before the client checks again whether a member supports links. A link can
+/// fail because the member was stopping or starting, runs an older version, or is behind an
+/// HTTP-only proxy.
 const RECHECK_PAUSE_MIN: Duration = Duration::from_secs(1);
 const RECHECK_PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -56,8 +57,8 @@ impl Opener {
     }
 
     /// Returns false while the member is known not to support links. Rechecks run in the
-    /// background, because a silent proxy would delay a call by a second. Must be called within the
-    /// runtime.
+    /// background, because a proxy that never answers would otherwise delay a call by a second.
+    /// Must be called within the runtime.
     pub(super) fn has_links(self: &Arc<Self>) -> bool {
         {
             let mut missing = self.missing.lock();

@@ -1,4 +1,5 @@
-//! Detects a hung member, whose operating system would keep accepting data.
+//! Detects a hung member by pinging it. Writes alone wouldn't reveal the hang, because the member's
+//! operating system keeps accepting data.
 
 use std::{
     pin::Pin,
@@ -14,7 +15,7 @@ use tonic::Status;
 
 use crate::wire::requests::{Answers, MESSAGE_BYTES_MAX};
 
-/// The interval between pings. A member that misses two in a row counts as dead.
+/// The interval between pings. A member that fails to answer two pings in a row counts as dead.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Sends messages on a link, and returns the stream of answers. `ask` adds a ping to the messages.

@@ -21,9 +21,11 @@ use crate::{
     task::{backoff, catch_panic},
 };
 
-/// The longest pause that a service may request. A longer one is probably in the wrong unit.
+/// The longest pause that a service may request. A service that asks for more has probably used the
+/// wrong unit.
 const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Polling starts at this step of the backoff, which is 0.8 s, and doubles from there.
+/// Polling skips the first steps of the backoff and starts at this step, a pause of 0.8 s. The
+/// pause doubles from there.
 const POLLS_FROM: u32 = 4;
 const POLL_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The shortest pause between polls, even if a service requests none.
@@ -42,7 +44,7 @@ impl Driver<'_> {
         index.ok_or_else(|| format!("the steps changed: the worker has no step {:?}", record.step()))
     }
 
-    /// Makes one attempt or ends a wait, and stores the result.
+    /// Makes one attempt at the current step, or ends the step's wait. Then stores the result.
     pub(super) async fn execute(&mut self, mut record: Record) -> Result<()> {
         let index = match self.index_of(&record) {
             Ok(index) => index,
@@ -62,8 +64,8 @@ impl Driver<'_> {
             return self.save(record, Txn::new()).await.map(drop);
         }
         if record.is_suspect() {
-            // Suspects run one at a time. Give up the slot while waiting, because the suspect ahead
-            // of this one may need it.
+            // Runs that are suspected of crashing workers execute one at a time. Give up this run's
+            // slot while waiting for its turn, because the suspect ahead of it may need the slot.
             self.slot = None;
         }
         let Some(_pass) = self.unless_interrupted(self.engine.isolation.enter(record.is_suspect())).await else {
@@ -101,16 +103,17 @@ impl Driver<'_> {
             }
         };
         let pause = deadline_ms(step, record).map_or(pause, |end_ms| pause.min(time_until(end_ms)));
-        // Store the wait in the record, so that the run's next owner honours it too. Only format 2
-        // does this: runs of format 1 may move to older workers, which don't know stored waits.
+        // Store the wait in the record, so that the run's next owner honours it too. Do this only
+        // in format 2 (`with_results`). A run in format 1 may move to a worker of an older release,
+        // which doesn't understand stored waits.
         let kind = kind.filter(|_| record.has_results && !record.is_parked());
         record.wait = kind.map(|kind| Wait { kind, until_ms: Some(later(now_ms(), pause)) });
         self.paused_until = kind.is_none().then(|| Instant::now() + pause);
     }
 
     /// Waits until a running attempt must be dropped: an operator's request has arrived, or the
-    /// worker is stopping and its grace period is over. A share that moves to another worker
-    /// doesn't interrupt its attempts.
+    /// worker is stopping and its grace period is over. Handing the share over to another worker
+    /// doesn't interrupt running attempts.
     async fn interrupted(&self) {
         let requested = async {
             while self.tray.get(Kind::Ask, &self.id).is_none() {
@@ -193,7 +196,7 @@ impl Driver<'_> {
     }
 }
 
-/// Returns the deadline of the run's current step. An undo has none, because the run has no
+/// Returns the deadline of the run's current step. An undo has no deadline, because the run has no
 /// fallback if an undo times out.
 fn deadline_ms(step: &StepSettings, record: &Record) -> Option<u64> {
     let is_at_step = record.state == RunState::Running && record.step() == step.name;

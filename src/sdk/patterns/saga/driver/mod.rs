@@ -1,8 +1,7 @@
 //! The driver, which advances one run and stores each new record.
 //!
-//! `run` has the driver's loop and its writes. The other files each handle one kind of work:
-//! `requests` a start or an operator's request, `attempts` a call of a step, and `waits` the end of
-//! a wait.
+//! `run` has the driver's loop and its writes. `requests` handles start requests and operators'
+//! requests. `attempts` calls the steps. `waits` handles the steps that wait.
 
 mod attempts;
 mod requests;

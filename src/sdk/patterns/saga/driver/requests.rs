@@ -1,4 +1,5 @@
-//! Handles the requests for a run: its start in `new/ID`, and an operator's in `ask/ID`.
+//! Handles the two kinds of request for a run: the start request in `new/ID`, and an operator's
+//! request in `ask/ID`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -22,8 +23,8 @@ use crate::{
 };
 
 impl Driver<'_> {
-    /// Turns the start request `new/ID` into a record. If a run with this id exists, it only
-    /// deletes the request.
+    /// Turns the start request `new/ID` into a record. If a run with this id already exists, the
+    /// request is only deleted.
     pub(super) async fn take(&mut self, request: KeyValue) -> Result<()> {
         let (keys, id, settings) = (self.keys, &self.id, &self.engine.settings);
         let mut record = Record { state: RunState::Running, started_ms: request.modified_wall_ms, ..Record::default() };
@@ -82,7 +83,7 @@ impl Driver<'_> {
             }
             (Ok(_), None, Some(stored)) => {
                 // The run belongs to another version, whose workers handle the request. If that
-                // version has none, the newest version adopts the run.
+                // version has no live workers, the newest version adopts the run.
                 if !(self.engine.is_newest() && unowned::hand_over(self.engine, self.share, &self.id, &stored).await?) {
                     self.rest(Some(Instant::now() + RETRY_PAUSE)).await;
                 }
@@ -135,8 +136,8 @@ fn begin(record: &mut Record, settings: &Settings, input: Data) {
     record.step_ms = settings.has_results.then(now_ms);
 }
 
-/// Extends a transaction to delete a request, on the condition that it hasn't changed since it was
-/// read.
+/// Extends a transaction to delete a request, on the condition that the request hasn't changed
+/// since it was read.
 pub(super) fn consuming(txn: Txn, request: &KeyValue) -> Txn {
     txn.when(Compare::mod_revision(&request.key).equals(request.mod_revision)).then(Op::delete(&request.key))
 }

@@ -1,7 +1,7 @@
 //! The driver's loop, and its reads and writes of the record.
 //!
-//! The driver acts only on a record that it knows to be stored. If a write's outcome is unknown, it
-//! rereads the record and continues from there.
+//! The driver acts only on a record that it knows to be stored. If a write's outcome is unknown,
+//! the driver rereads the record and continues from there.
 
 use std::sync::Arc;
 
@@ -29,8 +29,8 @@ use crate::{
 
 /// Why the scheduler started a driver for a run's id.
 pub(in crate::saga) enum Origin {
-    /// The share's previous owner left this record. `was_clean` is true if it handed the share
-    /// over, and false if it died.
+    /// The share's previous owner left this record. `was_clean` is true if that owner handed the
+    /// share over, and false if that owner died.
     Inherited { stored: KeyValue, was_clean: bool },
     /// The run's wait is over, or a request or signal has come for it.
     Woken,
@@ -44,7 +44,7 @@ pub(in crate::saga) struct Left {
     pub(in crate::saga) wait: Option<Wait>,
     /// The name of the signal that the run waits for.
     pub(in crate::saga) signal: Option<String>,
-    /// The run is open, and the share's next owner may call its step.
+    /// Whether the run hasn't ended, and the share's next owner may call the run's current step.
     pub(in crate::saga) is_active: bool,
 }
 
@@ -56,7 +56,7 @@ pub(in crate::saga) struct Driver<'a> {
     pub(super) id: String,
     /// Notified when a request for this id arrives.
     pub(super) wakeup: Arc<Notify>,
-    /// The stored record, if it is readable and of this worker's version.
+    /// The stored record, if it is readable and belongs to this worker's version of the saga.
     pub(super) record: Option<Record>,
     /// The revision of the stored record; 0 if there is none.
     pub(super) revision: Revision,
@@ -64,11 +64,11 @@ pub(in crate::saga) struct Driver<'a> {
     pub(super) is_unsure: bool,
     /// The end of the pause after a failed attempt.
     pub(super) paused_until: Option<Instant>,
-    /// The run's permit to execute. It is kept between steps, so that started runs finish before
-    /// new ones take up space in the cluster's state.
+    /// The run's permit to execute. The driver keeps the permit between steps, so that runs in
+    /// progress finish before new runs take up space in the cluster's state.
     pub(super) slot: Option<SemaphorePermit<'a>>,
-    /// The permit to start a new run. It is kept during the pause after a failure, which limits the
-    /// retries against a cluster whose state is full.
+    /// The permit to start a new run. The driver keeps the permit while it pauses after a failure.
+    /// This limits how many runs keep trying to start while the cluster's state is full.
     admission: Option<SemaphorePermit<'a>>,
     /// `Some` until this driver has taken over a previous owner's record. The value is true if that
     /// owner handed the share over cleanly.
@@ -104,8 +104,8 @@ impl<'a> Driver<'a> {
             }
             Origin::Woken => {
                 self.is_unsure = true;
-                // Take a slot before reading the record, to limit the reads when many waits end
-                // together. A run with an operator's request skips the queue.
+                // Take a slot before reading the record, to limit concurrent reads when many runs
+                // wake at once. A run with an operator's request doesn't wait for a slot.
                 while !self.share.is_leaving() && !self.tray.has(&self.id) && !self.take_slot().await {}
             }
             Origin::Request => {}
@@ -177,8 +177,8 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Takes over a previous owner's record. After a crash, it stores the takeover before any step
-    /// runs, because that step may crash this process too.
+    /// Takes over a previous owner's record. If that owner crashed, the driver records the takeover
+    /// before it runs any step, because the step may crash this process too.
     async fn inherit(&mut self, mut record: Record, was_clean: bool) -> Result<()> {
         let is_mended = record.stuck == Some(Stuck::Changed) && self.index_of(&record).is_ok();
         if is_mended {
@@ -196,16 +196,16 @@ impl<'a> Driver<'a> {
         Ok(())
     }
 
-    /// Waits for the permits to start a new run. Returns false if a request or a hand-over of the
-    /// share interrupts the wait.
+    /// Waits for the permits to start a new run. Returns false if the wait is interrupted, because
+    /// a request arrives or the share is handed over.
     async fn admit(&mut self) -> bool {
         self.slot = None;
         self.admission = self.unless_interrupted(self.engine.admissions.acquire()).await.and_then(Result::ok);
         self.admission.is_some() && self.take_slot().await
     }
 
-    /// Waits for a slot, unless the driver has one. Returns false if a request or a hand-over of
-    /// the share interrupts the wait.
+    /// Waits for a slot, unless the driver has one. Returns false if the wait is interrupted,
+    /// because a request arrives or the share is handed over.
     pub(super) async fn take_slot(&mut self) -> bool {
         if self.slot.is_none() {
             self.slot = self.unless_interrupted(self.engine.slots.acquire()).await.and_then(Result::ok);
@@ -239,8 +239,8 @@ impl<'a> Driver<'a> {
         self.revision = stored.map_or(0, |kv| kv.mod_revision);
         let stored = stored.filter(|kv| kv.key == self.keys.run(&self.id));
         let record = stored.and_then(|kv| Record::decode(kv).ok()).filter(|record| record.version == settings.version);
-        // Take `has_results` from the settings: an older `ringfence` command drops unknown fields
-        // when it rewrites a record.
+        // Take `has_results` from the settings, not from the record. An older `ringfence` command
+        // doesn't know that field, and drops it when it rewrites a record.
         self.set_record(record.map(|record| Record { has_results: settings.has_results, ..record }));
     }
 
@@ -249,7 +249,7 @@ impl<'a> Driver<'a> {
         self.record = record;
     }
 
-    /// Reads the record, and drops requests that are no longer stored.
+    /// Reads the record, and removes from the cache any requests that the cluster no longer has.
     pub(super) async fn reload(&mut self) -> Result<Option<KeyValue>> {
         let cached = [Kind::New, Kind::Ask].map(|kind| (kind, self.tray.get(kind, &self.id)));
         let keys = [Keys::run, Keys::waiting, Keys::ask].map(|key| Op::get(key(self.keys, &self.id)));
@@ -291,11 +291,12 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Stores the next record together with the rest of `txn`. Returns whether it was stored.
+    /// Adds the write of the run's new record to `txn`, and commits the transaction. Returns
+    /// whether the record was stored.
     ///
     /// If the cluster's state is too full for the record to grow, the driver drops history entries.
-    /// If that isn't enough, it keeps the result and waits for space, so that the step isn't called
-    /// again.
+    /// If that isn't enough, the driver keeps the step's result in memory and waits for space, so
+    /// that the step isn't called again.
     pub(super) async fn save(&mut self, mut record: Record, txn: Txn) -> Result<bool> {
         self.prepare_wait(&mut record);
         let (txn, old_size, grown_size) = (self.fenced(txn), record.size, record.grown_size());

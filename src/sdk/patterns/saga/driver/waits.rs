@@ -27,8 +27,8 @@ impl Driver<'_> {
         let (kind, time) = match settings.steps[index].kind {
             StepKind::Pause(time) => (WaitKind::Time, Some(time)),
             StepKind::Signal(timeout) => (WaitKind::Signal, timeout.map(|(time, _)| time)),
-            // Clear a leftover wait: in an earlier definition, the step of this name may have been
-            // a wait.
+            // Clear a leftover wait. In an earlier definition of the saga, the step with this name
+            // may have been a waiting step.
             StepKind::Call | StepKind::Last => return record.wait = record.wait.filter(|wait| !wait.kind.is_step()),
         };
         if record.wait.is_none_or(|wait| wait.kind != kind) {
@@ -38,7 +38,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Continues a run whose signal has come, or whose time is over.
+    /// Continues a run whose signal has come, or whose waiting time has passed.
     pub(super) async fn end_wait(&mut self, mut record: Record, step: StepKind) -> Result<()> {
         let (name, is_due) = (record.step().to_owned(), record.wait.is_some_and(|wait| wait.is_due()));
         let mut txn = Txn::new();
@@ -59,7 +59,7 @@ impl Driver<'_> {
                     }
                 }
             }
-            // The wait hasn't started or isn't over. If necessary, `save` starts it.
+            // The wait hasn't started or isn't over. If necessary, `save` starts the wait.
             _ => {}
         }
         if self.save(record, txn).await?

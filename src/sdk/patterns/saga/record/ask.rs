@@ -12,7 +12,7 @@ pub(in crate::saga) struct Ask {
     #[serde(rename = "do")]
     pub action: Action,
     /// The step index at which the operator saw the run. The request applies only if `at` and
-    /// `state` still match, so that a late skip can't hit the next step.
+    /// `state` still match, so that a delayed request can't skip the next step by mistake.
     pub at: Option<usize>,
     pub state: Option<RunState>,
     pub reason: Option<String>,

@@ -2,10 +2,10 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `state` | the public types that describe where a run is |
-//! | `ask` | an operator's request |
-//! | `stored` | the records' fields, their encoding and their size |
-//! | `transitions` | how steps, failures and requests change a record |
+//! | `state` | defines the public types for a run's state |
+//! | `ask` | defines an operator's request |
+//! | `stored` | defines the records' fields, encoding and size |
+//! | `transitions` | applies steps, failures and requests to a record |
 
 mod ask;
 mod state;

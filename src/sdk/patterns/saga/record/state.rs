@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum RunState {
-    /// No worker has taken it yet.
+    /// No worker has taken the run yet.
     #[default]
     Waiting,
     /// The run's steps are being done.
@@ -47,7 +47,7 @@ pub enum Stuck {
     Input,
     /// The definition has changed since the run began.
     Changed,
-    /// The step has killed its worker three times.
+    /// The worker has crashed three times while executing this step.
     Crashes,
     /// A step returned more data than the record has space for.
     Room,

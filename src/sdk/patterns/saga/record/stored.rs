@@ -13,7 +13,8 @@ use crate::saga::{
     wait::Wait,
 };
 
-/// Maximum size of a reason in a record, encoded as JSON. Each record reserves space for two.
+/// Maximum size of a reason in a record, encoded as JSON. Each record reserves space for two
+/// reasons.
 pub(super) const REASON_BYTES_MAX: usize = 256;
 /// Space reserved for the fields other than the data: two reasons, a step's name, counters and
 /// states. The history gets the space that these fields and the data leave unused.
@@ -21,8 +22,8 @@ const RESERVED_BYTES: usize = 2 * REASON_BYTES_MAX + 2 * STEP_NAME_BYTES_MAX + 9
 /// Maximum length of a step's name. It is small because every record of a run lists all steps.
 pub(in crate::saga) const STEP_NAME_BYTES_MAX: usize = 64;
 
-/// The record of an ended run, stored under `done/ID`. It is always smaller than the open record
-/// that it replaces.
+/// The record of an ended run, stored under `done/ID`. It is always smaller than the `Record` that
+/// it replaces.
 #[derive(Serialize, Deserialize)]
 pub(in crate::saga) struct Ended {
     pub outcome: RunState,
@@ -41,14 +42,15 @@ pub(in crate::saga) struct Ended {
     pub data: Data,
 }
 
-/// A step or an undo that a service has accepted and not finished.
+/// A step or undo that an external service has accepted but hasn't finished yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::saga) struct Pending {
     pub note: String,
     pub polls: u32,
 }
 
-/// The record of an open run, stored under `run/SHARE/ID`. The manual describes the fields.
+/// The record of a run that hasn't ended, stored under `run/SHARE/ID`. The manual describes the
+/// fields.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::saga) struct Record {
     pub version: u32,
@@ -82,8 +84,8 @@ pub(in crate::saga) struct Record {
     #[serde(default, skip_serializing_if = "is_default")]
     pub forgotten: u32,
     pub data: Data,
-    /// The record's stored length in bytes. `encode` pads it to this length with the JSON field
-    /// `room`.
+    /// The record's stored length in bytes. `encode` pads the record to this length with the JSON
+    /// field `room`.
     #[serde(skip)]
     pub size: usize,
 }
@@ -120,7 +122,8 @@ impl Record {
         record
     }
 
-    /// The size that holds all data and the whole history. Only a record of format 2 grows.
+    /// The size that the record needs for all of its data and its whole history. A record in format
+    /// 1 can't grow, so its current size is returned.
     pub fn grown_size(&self) -> usize {
         if self.has_results { self.encode().len() } else { self.size }
     }
@@ -130,8 +133,8 @@ impl Record {
         Self { size: 0, ..self.clone() }.fitted().encode().len()
     }
 
-    /// Adds the writes that store this record. For an ended run, they replace its keys with
-    /// `done/ID`.
+    /// Adds the writes that store this record. If the run has ended, the writes replace the run's
+    /// keys with `done/ID`.
     pub fn store(&self, txn: Txn, keys: &Keys, id: &str) -> Txn {
         let record = self.fitted();
         if !record.state.has_ended() {
@@ -144,8 +147,8 @@ impl Record {
         txn.then(Op::delete_with(DeleteOptions::prefix(keys.signals(id)))).then(Op::put(keys.done(id), json(&ended)))
     }
 
-    /// The part of the record's size that isn't available for data. It is the same in each state of
-    /// a run.
+    /// The part of the record's size that isn't available for data. The overhead doesn't change as
+    /// the run progresses.
     pub(super) fn overhead(&self) -> usize {
         let (steps, signals, trace) = (self.steps.clone(), self.signals.clone(), self.trace.clone());
         Self { steps, signals, trace, started_ms: self.started_ms, ..Self::default() }.encode().len() + RESERVED_BYTES
@@ -160,8 +163,8 @@ impl Record {
         self.steps.get(self.at).map_or("", String::as_str)
     }
 
-    /// Returns the run's input. Format 1 doesn't keep the input, so there this returns the current
-    /// data.
+    /// Returns the run's input. Format 1 doesn't keep the input, so for that format this returns
+    /// the run's current data.
     pub fn input(&self) -> &RawValue {
         if self.has_results { results::input_in(&self.data) } else { &self.data }
     }

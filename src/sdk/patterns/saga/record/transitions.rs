@@ -14,16 +14,16 @@ use crate::saga::{
 
 /// Maximum size of a reason in the history.
 const NOTE_BYTES_MAX: usize = 160;
-/// Failures in a row after which a run is listed as stuck. The worker keeps trying.
+/// A run is listed as stuck after this many failures in a row. The worker keeps trying.
 const FAILURES_STUCK: u32 = 5;
-/// Takeovers without progress after which a run is suspected of killing its workers.
+/// A run is suspected of crashing its workers after this many takeovers without progress.
 const RESUMED_SUSPECT: u32 = 3;
-/// Crashes after which a suspect run is stuck. A crash counts only if the record was `marked`,
-/// which the driver does just before it calls a suspect's step.
+/// A suspect run is stuck after this many crashes. A crash counts only if the record's `marked`
+/// flag was set. The driver sets that flag just before it calls a suspect's step.
 const CRASHES_STUCK: u32 = 3;
 
 impl Record {
-    /// The run's wait, or `None` if the run is parked.
+    /// Returns what the run is waiting for. Returns `None` if the run isn't waiting, or is parked.
     pub fn waits(&self) -> Option<Wait> {
         self.wait.filter(|_| !self.is_parked())
     }
@@ -70,7 +70,8 @@ impl Record {
         (self.failures, self.error, self.stuck) = (0, None, None);
     }
 
-    /// Completes the step or its undo with this event, and keeps the data if there is any.
+    /// Completes the current step or undo, and adds `event` to the history. If the step returned
+    /// `data`, stores that data in the record.
     pub fn succeed(&mut self, event: &str, data: Option<Data>) {
         match data.map(|data| self.next_data(input::compact(data))).transpose() {
             Ok(data) => {
@@ -114,7 +115,8 @@ impl Record {
         (self.wait, self.pending, self.step_ms) = (None, None, self.has_results.then(now_ms));
     }
 
-    /// Moves to the next step, or to the previous one while undoing. Ends the run if none is left.
+    /// Moves to the next step, or to the previous one while undoing. Ends the run if no step is
+    /// left.
     pub fn advance(&mut self) {
         self.leave_step();
         self.clear_suspicion();
@@ -149,14 +151,15 @@ impl Record {
         (self.stuck, self.error) = (Some(stuck), Some(clip(why, REASON_BYTES_MAX)));
     }
 
-    /// Applies an operator's request. Returns false, with no change, if the run has moved on.
+    /// Applies an operator's request. Returns false, with no change, if the run's step or state has
+    /// changed since the operator saw it.
     pub fn apply_request(&mut self, ask: &Ask) -> bool {
         if ask.at.is_some_and(|at| at != self.at) || ask.state.is_some_and(|state| state != self.state) {
             return false;
         }
         if self.stuck == Some(Stuck::Input) {
-            // The run has no usable input, so no step has begun: a skip or an undo ends it. For a
-            // retry, the driver decodes the input again.
+            // The run has no usable input, so no step has begun. A request to skip or undo
+            // therefore ends the run. After a request to retry, the driver decodes the input again.
             if ask.action != Action::Retry {
                 self.refuse("cancelled", &ask.reason.clone().or(self.error.clone()).unwrap_or_default());
                 self.state = RunState::Undone;
@@ -192,7 +195,7 @@ impl Record {
     }
 }
 
-/// Shortens a reason to one line of at most `bytes_max` bytes, counted as JSON.
+/// Shortens a reason to one line of at most `bytes_max` bytes, measured after JSON escaping.
 fn clip(why: &str, bytes_max: usize) -> String {
     let (mut line, mut bytes) = (String::new(), 0);
     for letter in why.chars().map(|letter| if letter.is_control() { ' ' } else { letter }) {
