@@ -209,7 +209,7 @@ mod tests {
         }
         let mut again = handed_over();
         again.entries.get_mut(&3).unwrap().granted.push(("l".into(), 1, 1));
-        rejects(check, &again, "once more");
+        rejects(check, &again, "granted again");
     }
 
     #[test]

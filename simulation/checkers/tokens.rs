@@ -167,7 +167,7 @@ mod tests {
         rejects(check, &two(claims("l", 1, 5, X, true), claims("m", 2, 5, X, true)), "for l before");
         // Waiters can't share a token either.
         rejects(check, &two(claims("l", 1, 5, X, false), claims("m", 2, 5, X, false)), "for l before");
-        rejects(check, &two(claims("l", 1, 5, X, true), moves(&[("m", 2, 9)], &[])), "no revision");
+        rejects(check, &two(claims("l", 1, 5, X, true), moves(&[("m", 2, 9)], &[])), "isn't a revision");
     }
 
     #[test]

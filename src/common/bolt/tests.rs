@@ -100,5 +100,5 @@ fn a_tree_with_a_cycle_is_an_error() {
     let is_branch = |number: &usize| file[number * PAGE_BYTES + 8] == 1;
     let branch = (4..file.len() / PAGE_BYTES).find(is_branch).unwrap();
     file[branch * PAGE_BYTES + 24..][..8].copy_from_slice(&(branch as u64).to_le_bytes());
-    assert!(read(&file).unwrap_err().to_string().contains("circle"));
+    assert!(read(&file).unwrap_err().to_string().contains("cycle"));
 }

@@ -121,7 +121,7 @@ mod tests {
         assert_eq!(issuer.principal(&giver.give("ES256", &good)).unwrap().name(), "alice");
         let why = |token: &str| issuer.principal(token).map(|_| ()).unwrap_err().into_owned();
         for (claim, value, expected) in [
-            ("exp", Value::Null, "lacks its end: exp must be a number of seconds"),
+            ("exp", Value::Null, "lacks its expiry time: exp must be a number of seconds"),
             ("exp", json!("soon"), r#"exp is "soon", and must be a number of seconds"#),
             ("exp", json!(now() - 3600), "the token has expired"),
             ("nbf", json!(now() + 3600), "the token isn't valid yet"),
