@@ -98,7 +98,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns true if the call turns the first state into the second at this position of the log.
-    /// If the call read the clock, the value must come from one of the `fresh` entries, since the
+    /// If the call read the clock, that time must come from one of the `fresh` entries, since the
     /// clock of an older entry can be arbitrarily far behind.
     fn fits(
         &self,

@@ -32,7 +32,7 @@ impl<'a, T> Ancestors<'a, T> {
     pub fn of(&mut self, path: &'a [u8]) -> impl Iterator<Item = &'a T> {
         if !self.map.is_empty() {
             // The two paths share an ancestor only if their common prefix also includes the slash
-            // after it.
+            // that follows the ancestor.
             let shared = common_bytes(self.last, path).saturating_sub(1);
             let kept = self.found.partition_point(|(bytes, _)| *bytes <= shared);
             self.found.truncate(kept);

@@ -242,7 +242,7 @@ impl Table {
     }
 }
 
-/// Wraps the table of watches, so that it can observe the replica's changes.
+/// Passes the replica's changes to the table of watches.
 #[derive(Default)]
 pub struct Watches(pub Mutex<Table>);
 

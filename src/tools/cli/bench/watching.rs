@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::{Dataset, Failure, Meter, Plan, Progress, Report};
 
-/// Runs the watch workload: all clients watch, while `writers` additional clients write over the
-/// same connections.
+/// Runs the watch workload: every client watches. `writers` is the number of tasks that write
+/// meanwhile, over the same connections.
 pub async fn run(
     plan: &Plan,
     writers: usize,
