@@ -6,7 +6,7 @@
 //! over gRPC.
 //!
 //! To open a link, the dialler sends a [preface] that names the link's kind, and the other side
-//! answers with its own preface. [Frames](Frames) follow. Links can share gRPC's port, because a
+//! answers with its own preface. [`Frames`] follow. Links can share gRPC's port, because a
 //! link and an HTTP/2 connection begin with different bytes. A port that doesn't support links
 //! answers with something other than a preface, or aborts the TLS handshake.
 
