@@ -86,6 +86,11 @@ impl Lineage {
             if let Some(before) = before.filter(|before| !applied.installed && before.0 < applied.index) {
                 parents.entry(point).or_insert(before);
             }
+            // A misapplied entry replaces the state at one index, so both states share a parent.
+            let replaced = before.filter(|before| before.0 == applied.index);
+            if let Some(parent) = replaced.and_then(|replaced| parents.get(&replaced).copied()) {
+                parents.entry(point).or_insert(parent);
+            }
         }
         has_forked.then_some(Self(parents))
     }
@@ -95,7 +100,7 @@ impl Lineage {
     fn differ(&self, one: Point, other: Point) -> bool {
         let (earlier, mut later) = (one.min(other), one.max(other));
         while later.0 > earlier.0 {
-            // The later point can lack a parent only after a misapplied entry, which is a fork.
+            // A point without a parent was installed, and can't be traced to the earlier point.
             let Some(parent) = self.0.get(&later) else { return true };
             later = *parent;
         }
@@ -145,6 +150,18 @@ mod tests {
     #[test]
     fn members_differ_although_they_are_at_different_indexes() {
         rejects(check, &members(&[7, 8, 9, 10], &[7, 4], 20), "servers 1 and 2");
+    }
+
+    #[test]
+    fn a_member_differs_from_a_misapplied_state_only_once_it_has_reached_that_index() {
+        let misapplied = |second: &[u64]| {
+            let mut history = members(&[7, 8], second, 20);
+            let wrong = Applied { at: 3 * SECOND, hash: 4, installed: true, ..history.applied[1] };
+            history.applied.push(wrong);
+            history
+        };
+        accepts(check, &misapplied(&[7]));
+        rejects(check, &misapplied(&[7, 8]), "servers 1 and 2");
     }
 
     #[test]
