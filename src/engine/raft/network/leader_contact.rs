@@ -83,6 +83,11 @@ impl LeaderContact {
         self.inner.changed.notified()
     }
 
+    /// Wakes everything that waits for [`LeaderContact::changed`].
+    pub fn wake(&self) {
+        self.inner.changed.notify_waiters();
+    }
+
     /// Whether this member currently receives messages from this leader.
     pub fn hears(&self, leader: u64) -> bool {
         self.inner.state.lock().recent.contains_key(&leader)

@@ -35,6 +35,8 @@ use crate::{handle::Raft, quorum::has_majorities, runtime::Runtime};
 
 /// The pause between two checks while this member has a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(125);
+/// The pause between two status requests to a leader that answers.
+const PROBE_EVERY: Duration = Duration::from_millis(375);
 /// The shortest and longest duration of one round of status requests. Within these limits, a round
 /// lasts as long as the longest election timeout.
 const ROUND_MIN: Duration = Duration::from_millis(500);
@@ -100,20 +102,19 @@ impl LeaderWatch {
     /// Keeps checking whether this member is cut off. Never returns.
     async fn check_forever(&self) {
         let mut grace_until = Instant::now() + START_GRACE;
-        let mut asked = Instant::now();
         loop {
-            match self.leader() {
-                Some(leader) => {
-                    grace_until = Instant::now();
-                    self.check_calls_to(leader).await;
-                    if asked.elapsed() >= ROUND_MIN {
-                        asked = Instant::now();
-                        self.check_majority_of(leader).await;
-                    }
-                }
-                None => self.await_leader(grace_until).await,
+            let Some(leader) = self.leader() else {
+                self.await_leader(grace_until).await;
+                Runtime::sleep(CHECK_EVERY).await;
+                continue;
+            };
+            self.report(None);
+            tokio::select! {
+                biased;
+                () = self.until(|now| now != Some(leader)) => {}
+                () = self.probe(leader), if leader != *self.raft.node_id() => {}
             }
-            Runtime::sleep(CHECK_EVERY).await;
+            grace_until = Instant::now();
         }
     }
 
@@ -126,51 +127,39 @@ impl LeaderWatch {
         metrics.current_leader.filter(|leader| leads || self.heard.hears(*leader))
     }
 
-    /// Returns once calls to `leader` succeed, or this member no longer follows `leader`.
-    async fn check_calls_to(&self, leader: u64) {
-        let mut failures = 0;
-        while self.peers.failed_last(leader) && leader != *self.raft.node_id() && self.leader() == Some(leader) {
-            self.report((failures >= ROUNDS_CUT_OFF).then_some(Isolation::Unreachable(leader)));
+    /// Keeps asking `leader` for its status, to learn whether this member can call it and whether it
+    /// has a majority. Never returns.
+    async fn probe(&self, leader: u64) {
+        let (round, mut failures) = (self.round(), 0);
+        loop {
             let began = Instant::now();
-            if self.ask(leader, ROUND_MAX).await.is_none() {
-                failures += 1;
-                Runtime::sleep(ROUND_MAX.saturating_sub(began.elapsed())).await;
-            }
-        }
-        if self.leader().is_some() {
-            self.report(None);
+            let Some(status) = self.ask(leader, round).await else {
+                Runtime::sleep(round.saturating_sub(began.elapsed())).await;
+                // A leader that has also stopped sending is dead or paused. An election follows
+                // then, and requests should wait for it.
+                let is_heard = self.heard.silence().is_some_and(|(last, silence)| last == leader && silence < round);
+                failures += u32::from(is_heard);
+                if failures >= ROUNDS_CUT_OFF {
+                    self.report(Some(Isolation::Unreachable(leader)));
+                }
+                continue;
+            };
+            failures = 0;
+            let Configuration { own, voters, .. } = self.configuration();
+            let is_in_minority = status.cut_off && !has_majorities(&[own, leader].into(), &voters);
+            self.report(is_in_minority.then_some(Isolation::InMinorityWith(leader)));
+            Runtime::sleep(if is_in_minority { CHECK_EVERY } else { PROBE_EVERY }).await;
         }
     }
 
-    /// Returns once `leader` has a majority, or this member no longer follows `leader`.
-    async fn check_majority_of(&self, leader: u64) {
-        let Configuration { own, voters, .. } = self.configuration();
-        if own == leader || has_majorities(&[own, leader].into(), &voters) {
-            return;
-        }
-        let Some(address) = self.address(leader) else { return };
-        let forwarder = Forwarder { pool: &self.pool, to: leader, address: &address, deadline: ROUND_MIN };
-        let while_cut_off = async {
-            while forwarder.status().await.is_ok_and(|status| status.cut_off) {
-                self.report(Some(Isolation::InMinorityWith(leader)));
-                Runtime::sleep(CHECK_EVERY).await;
-            }
-        };
-        let while_followed = async {
-            while self.leader() == Some(leader) {
-                Runtime::sleep(CHECK_EVERY).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = while_followed => {}
-            () = while_cut_off => {}
-        }
+    /// The duration of one round of status requests.
+    fn round(&self) -> Duration {
+        self.silence.clamp(ROUND_MIN, ROUND_MAX)
     }
 
     /// Repeatedly asks the other voters for their status, until this member has a leader.
     async fn await_leader(&self, grace_until: Instant) {
-        let round = self.silence.clamp(ROUND_MIN, ROUND_MAX);
+        let round = self.round();
         let (mut rounds_cut_off, mut election_began, mut is_removed) = (0, Instant::now(), false);
         loop {
             let configuration = self.configuration();
@@ -182,7 +171,7 @@ impl LeaderWatch {
             let asked = join_all(others.map(|id| async move { Some((id, self.ask(id, round).await?)) }));
             let (answers, ()) = tokio::select! {
                 biased;
-                () = self.led() => return,
+                () = self.until(|leader| leader.is_some()) => return,
                 answered = join(asked, Runtime::sleep(round)) => answered,
             };
             let finding = configuration.classify(&answers.into_iter().flatten().collect::<Vec<_>>());
@@ -199,8 +188,9 @@ impl LeaderWatch {
         }
     }
 
-    async fn led(&self) {
-        while self.leader().is_none() {
+    /// Waits until this member's leader, or the lack of one, meets a condition.
+    async fn until(&self, is_met: impl Fn(Option<u64>) -> bool) {
+        while !is_met(self.leader()) {
             Runtime::sleep(CHECK_EVERY).await;
         }
     }
@@ -217,14 +207,12 @@ impl LeaderWatch {
         }
     }
 
-    fn address(&self, id: u64) -> Option<String> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        Some(metrics.membership_config.get_node(&id)?.peer.clone())
-    }
-
     async fn ask(&self, id: u64, deadline: Duration) -> Option<MemberStatus> {
-        let address = self.address(id)?;
+        let address = {
+            let metrics = self.raft.server_metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.membership_config.get_node(&id)?.peer.clone()
+        };
         let status = Forwarder { pool: &self.pool, to: id, address: &address, deadline }.status().await.ok();
         self.peers.note(id, status.is_some(), Instant::now());
         status

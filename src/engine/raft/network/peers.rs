@@ -50,11 +50,6 @@ impl Peers {
         }
     }
 
-    /// Whether the last call to this member failed.
-    pub fn failed_last(&self, id: u64) -> bool {
-        self.inner.failing.lock().contains_key(&id)
-    }
-
     /// The members to which calls keep failing, in the order of their ids.
     pub fn unreached(&self) -> Vec<u64> {
         let failing = self.inner.failing.lock();
@@ -70,10 +65,10 @@ mod tests {
     fn a_member_is_unreached_from_its_second_failure_until_it_answers() {
         let (peers, began) = (Peers::default(), Instant::now());
         peers.note(2, false, began);
-        assert!(peers.failed_last(2) && peers.unreached().is_empty());
+        assert!(peers.unreached().is_empty());
         peers.note(2, false, began + UNREACHED_AFTER);
         assert_eq!(peers.unreached(), [2]);
         peers.note(2, true, began + UNREACHED_AFTER);
-        assert!(!peers.failed_last(2) && peers.unreached().is_empty());
+        assert!(peers.unreached().is_empty());
     }
 }

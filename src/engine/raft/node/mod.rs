@@ -112,8 +112,15 @@ impl Inner {
         Runtime::spawn(LeaderWatch { raft: raft(), pool, heard, peers, silence }.run(stopping()));
         let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
         Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
-        let founding_check = self.founding_check.clone();
-        Runtime::spawn(self.comparison.clone().run(move || founding_check.review()));
+        let (founding_check, comparison, heard) =
+            (self.founding_check.clone(), self.comparison.clone(), self.heard.clone());
+        Runtime::spawn(self.comparison.clone().run(move || {
+            founding_check.review();
+            // Requests that wait for a leader must learn that this member can't serve them.
+            if comparison.differs() {
+                heard.wake();
+            }
+        }));
     }
 }
 
