@@ -127,8 +127,8 @@ impl LeaderWatch {
         metrics.current_leader.filter(|leader| leads || self.heard.hears(*leader))
     }
 
-    /// Keeps asking `leader` for its status, to learn whether this member can call it and whether it
-    /// has a majority. Never returns.
+    /// Keeps asking `leader` for its status, to learn whether this member can call it and whether
+    /// it has a majority. Never returns.
     async fn probe(&self, leader: u64) {
         let (round, mut failures) = (self.round(), 0);
         loop {
