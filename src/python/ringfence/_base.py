@@ -363,7 +363,9 @@ def check_decorated(function: object, is_async: bool) -> None:
 
     if not callable(function):
         raise TypeError(f"a lock decorates a function, not {type(function).__name__}")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    # `contextmanager` hides a generator inside a plain function.
+    both = [function, inspect.unwrap(function)]
+    if any(inspect.isgeneratorfunction(one) or inspect.isasyncgenfunction(one) for one in both):
         raise TypeError("a generator runs after its call has returned; use `with` inside it")
     if inspect.iscoroutinefunction(function) != is_async:
         client = "ringfence.Client" if is_async else "ringfence.aio.Client"

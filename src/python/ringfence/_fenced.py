@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from ._base import BaseClaims, T
 from ._engine import run
-from .errors import RingfenceError
+from .errors import InvalidArgumentError, RingfenceError
 
 # MySQL refuses this inside a transaction. Its drivers don't reliably know of one.
 MYSQL_PROBE = "SET TRANSACTION READ WRITE"
@@ -63,6 +63,42 @@ def unusable(connection: object, kind: str) -> TypeError:
     )
 
 
+def is_in_transaction(connection: Any) -> bool:
+    """Asks SQLAlchemy's connection or session, and the connection that a session is bound to."""
+    both = [connection, getattr(connection, "bind", None)]
+    return any(one.in_transaction() for one in both if hasattr(one, "in_transaction"))
+
+
+@contextmanager
+def one_connection(session: Any) -> Iterator[Callable[[], None]]:
+    """Refuses a second connection of an SQLAlchemy session, since the check protects only one.
+
+    The yielded function repeats that refusal, in case the block has caught it.
+    """
+    used: set[object] = set()
+
+    def check() -> None:
+        if len(used) > 1:
+            raise InvalidArgumentError(
+                "a fenced transaction protects one connection, and this session began to use a "
+                "second one; fence a session without `binds`, or whose binds are all one engine"
+            )
+
+    def on_begin(_session: object, _transaction: object, connection: object) -> None:
+        used.add(connection)
+        check()
+
+    if not hasattr(session, "get_bind"):
+        yield check
+        return
+    events = sys.modules["sqlalchemy"].event
+    events.listen(session, "after_begin", on_begin)
+    try:
+        yield check
+    finally:
+        events.remove(session, "after_begin", on_begin)
+
+
 class _Driver(NamedTuple):
     execute: Callable[[str], object]
     transaction: AbstractContextManager[object]
@@ -87,19 +123,20 @@ def _sqlalchemy(connection: Any, fence: Fence) -> _Driver:
         connection = connection()  # A scoped session.
     if not hasattr(connection, "in_transaction") or hasattr(connection, "run_sync"):
         raise unusable(connection, "blocking")
-    fence.require_idle(connection.in_transaction())
+    fence.require_idle(is_in_transaction(connection))
 
     def execute(statement: str) -> None:
         connection.execute(sys.modules["sqlalchemy"].text(statement))
 
     @contextmanager
     def transaction() -> Iterator[None]:
-        with connection.begin():
+        with one_connection(connection) as check, connection.begin():
             # At the level AUTOCOMMIT, `begin` does nothing.
             with fence.step("begin"):
                 execute(fence.mark)
                 execute(fence.verify)
             yield
+            check()
 
     return _Driver(execute, transaction())
 

@@ -42,7 +42,7 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     # Python ignores an exception in a destructor. One in a signal handler could prevent an exit.
     if code.co_name == "__del__" or any(code is _handler_code(number) for number in _SIGNALS):
         return False
-    if _is_fencing(frame):
+    if _is_in_critical_section(frame):
         return False
     if not _is_in_library(frame):
         return True
@@ -52,11 +52,15 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     return _is_safe_in_library(module, code, line)
 
 
-def _is_fencing(frame: FrameType | None) -> bool:
-    """True while `fenced` begins or ends a transaction, which an exception could leave open."""
-    while frame and frame.f_globals.get("__name__") != "ringfence._fenced":
+def _is_in_critical_section(frame: FrameType | None) -> bool:
+    """True where an exception could leave a fenced transaction open, or a test's server down."""
+    while frame:
+        module = frame.f_globals.get("__name__")
+        is_restart = frame.f_code.co_name in ("outage", "kill_leader")
+        if module == "ringfence._fenced" or (module == "ringfence.testing" and is_restart):
+            return True
         frame = frame.f_back
-    return frame is not None
+    return False
 
 
 def _is_in_library(frame: FrameType) -> bool:

@@ -1,6 +1,7 @@
 """The decorator, the list of holders, and the warning about nested locks."""
 
 import asyncio
+import contextlib
 from datetime import UTC, datetime
 
 import pytest
@@ -36,6 +37,7 @@ def test_a_decorator_refuses_work_that_would_run_after_the_release(client, name)
     for lock, function, message in [
         (client.lock(name), coroutine, "ringfence.aio.Client"),
         (client.lock(name), generator, "generator"),
+        (client.lock(name), contextlib.contextmanager(generator), "generator"),
         (other.lock(name), lambda: None, "ringfence.Client"),
     ]:
         with pytest.raises(TypeError, match=message):

@@ -19,6 +19,7 @@ import psycopg
 import pytest
 import sqlalchemy
 import sqlalchemy.ext.asyncio
+import sqlalchemy.orm
 
 import ringfence
 import ringfence._fenced
@@ -322,6 +323,28 @@ def test_a_stopped_process_does_not_block_its_successor(
 
 
 @needs_node
+@each_database
+def test_a_session_cannot_write_past_its_fence(ringfence_server, database, kind):
+    lock = ringfence_server.client().lock("a", ttl=LONG_TTL).acquire()
+    write = sqlalchemy.text(insert(lock.token))
+    with link(database, "sqlalchemy") as first:
+        engine = first.connection.engine
+        with sqlalchemy.orm.Session(engine) as session:
+            second = {"bind": engine.execution_options(logging_token="second")}
+            with pytest.raises(ValueError, match="second one"), lock.fenced(session, kind):
+                with pytest.raises(ValueError, match="second one"):
+                    session.execute(write, bind_arguments=second)
+                session.execute(write, bind_arguments=second)
+        assert database.ask("SELECT token FROM ledger") == []
+
+        first.execute("SELECT 1")
+        with (
+            pytest.raises(ringfence.RingfenceError, match="already in a transaction"),
+            lock.fenced(sqlalchemy.orm.Session(first.connection), kind),
+        ):
+            pass
+
+
 @each_database
 def test_node(database, kind, start):
     program = start("env", f"DATABASE={kind}", "node", NODE_APPLICATION / "fenced.test.mjs")

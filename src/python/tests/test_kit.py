@@ -72,3 +72,14 @@ def test_the_server_ends_with_a_killed_test(python, tmp_path):
     assert os.path.exists(f"/proc/{pid}/exe")
     program.process.kill()
     until(lambda: not os.path.exists(f"/proc/{pid}/exe"))
+
+
+def test_a_loss_during_a_restart_leaves_the_server_running(ringfence_server):
+    for limit in [0.002, 0.01, 0.02, 0.04]:
+        with (
+            pytest.raises(ringfence.LockLostError),
+            ringfence_server.client().lock(str(limit), ttl=LONG_TTL, max_hold=limit) as lock,
+        ):
+            ringfence_server.kill_leader()
+            lock.sleep()
+        assert is_listening(ringfence_server.endpoint)

@@ -6,7 +6,16 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, NamedTuple
 
 from .._base import BaseClaims, T
-from .._fenced import MYSQL_BEGIN, MYSQL_PROBE, MYSQL_RESTORE, Fence, is_from, unusable
+from .._fenced import (
+    MYSQL_BEGIN,
+    MYSQL_PROBE,
+    MYSQL_RESTORE,
+    Fence,
+    is_from,
+    is_in_transaction,
+    one_connection,
+    unusable,
+)
 
 
 class _Driver(NamedTuple):
@@ -27,19 +36,21 @@ def _sqlalchemy(connection: Any, fence: Fence) -> _Driver:
         connection = connection()  # A scoped session.
     if not hasattr(connection, "run_sync"):
         raise unusable(connection, "asynchronous")
-    fence.require_idle(connection.in_transaction())
+    fence.require_idle(is_in_transaction(connection))
 
     async def execute(statement: str) -> None:
         await connection.execute(sys.modules["sqlalchemy"].text(statement))
 
     @asynccontextmanager
     async def transaction() -> AsyncIterator[None]:
-        async with connection.begin():
-            # At the level AUTOCOMMIT, `begin` does nothing.
-            with fence.step("begin"):
-                await execute(fence.mark)
-                await execute(fence.verify)
-            yield
+        with one_connection(getattr(connection, "sync_session", None)) as check:
+            async with connection.begin():
+                # At the level AUTOCOMMIT, `begin` does nothing.
+                with fence.step("begin"):
+                    await execute(fence.mark)
+                    await execute(fence.verify)
+                yield
+                check()
 
     return _Driver(execute, transaction())
 
