@@ -380,6 +380,11 @@ impl World {
 
 /// Runs a server on its own machine, from its start until it stops.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
+    if world.plan().real_disks {
+        // A restart only marks the old tasks as killed. Until madsim has dropped them, they hold
+        // the lock on the database's file.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
     let replica = Replica::new();
     let is_foreign = world.inner().servers.get(&id).is_some_and(|server| server.setup != Setup::Member);
     replica.observe(match is_foreign {

@@ -34,7 +34,7 @@ use std::{
     ops::Range,
     os::unix::fs::FileExt,
     path::Path,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -60,9 +60,10 @@ const SLICE_CHUNKS_MIN: usize = 16;
 /// The size of sled's cache. This cache can be small, because the log store has its own cache of
 /// the newest entries.
 const CACHE_BYTES: u64 = 4 << 20;
-/// How long opening a database waits for its lock. If this process has just closed the database,
-/// sled's threads hold the lock a little longer.
-const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often opening a database tries to get its lock, 10 ms apart. If this process has just closed
+/// the database, sled's threads hold the lock a little longer. This is a count and not a timeout,
+/// because the simulation's clock stands still during the wait.
+const LOCK_ATTEMPTS: u32 = 500;
 
 /// The key in the marks tree that stores the number of the most recently begun batch.
 const NUMBER: &[u8] = b"syncs";
@@ -495,11 +496,12 @@ fn remove_half_written(path: &Path) -> io::Result<()> {
 }
 
 fn open_with_retries(path: &Path) -> io::Result<sled::Db> {
-    let begun = Instant::now();
+    let mut attempts = 0;
     loop {
+        attempts += 1;
         match config(path, segment_bytes(path)?).open() {
             Err(sled::Error::Io(error)) if error.to_string().contains("could not acquire lock") => {
-                if begun.elapsed() >= LOCK_TIMEOUT {
+                if attempts == LOCK_ATTEMPTS {
                     return Err(io::Error::new(io::ErrorKind::WouldBlock, error));
                 }
                 std::thread::sleep(Duration::from_millis(10));
