@@ -202,6 +202,11 @@ impl Comparison {
                 return self.quarantine(&named(&majority)).await;
             }
             if view.leader == Some(id) {
+                // Two logs can differ only in entries that leave the state unchanged. The hashes
+                // are then equal, but this member can never accept the leader's entries.
+                if matches!(finding, Finding::Same(_)) && self.inner.admission.foreign_history.is_committed() {
+                    return self.quarantine("the majority").await;
+                }
                 self.note_leader(id, finding).await;
             }
             let leader_agrees = view.leader.is_none_or(|leader| agreeing.contains(&leader));

@@ -7,6 +7,7 @@ use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
 use tonic::Status;
 
+use super::foreign_history::ForeignHistory;
 use crate::{
     alarms::{Alarms, alarm},
     identity::InstanceId,
@@ -30,6 +31,8 @@ pub struct Admission {
     pub participation: Participation,
     /// Used to raise an alarm when a sender belongs to another cluster instance.
     pub alarms: Alarms,
+    /// Refuses entries that contradict this member's committed ones.
+    pub foreign_history: ForeignHistory,
 }
 
 impl Admission {

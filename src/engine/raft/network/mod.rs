@@ -37,7 +37,7 @@ pub mod commit_notice;
 pub mod compare;
 pub mod convert;
 pub mod dead_leader;
-mod foreign_history;
+pub mod foreign_history;
 pub mod forward;
 pub mod leader_contact;
 pub mod leader_watch;

@@ -14,9 +14,7 @@ use ringfence_proto::{peer as pb, storage};
 use ringfence_replica::Stopping;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{
-    admission::Admission, convert, dead_leader::DeadLeaderDetector, foreign_history, leader_contact::LeaderContact,
-};
+use super::{admission::Admission, convert, dead_leader::DeadLeaderDetector, leader_contact::LeaderContact};
 use crate::{
     admin::Administrator,
     codec::{self, DecodeError},
@@ -73,7 +71,7 @@ impl PeerService {
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-        foreign_history::check(&mut request, committed(&self.raft))?;
+        self.admission.foreign_history.check(&mut request, committed(&self.raft))?;
         self.raft.append_entries(request).await.map_err(unavailable)
     }
 
@@ -118,7 +116,7 @@ impl PeerService {
             expect_space(!free_space.is_full() || message.records.is_empty())?;
             let mut request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
             let committed = metrics.borrow_watched().local_committed;
-            foreign_history::check(&mut request, committed)?;
+            admission.foreign_history.check(&mut request, committed)?;
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);

@@ -30,6 +30,7 @@ use super::{
         admission::Admission,
         client::Network,
         dead_leader::DeadLeaderDetector,
+        foreign_history::ForeignHistory,
         leader_contact::LeaderContact,
         leader_watch::LeaderWatch,
         listen::{Listener, Serving},
@@ -193,6 +194,7 @@ impl Node {
         let dead_leader =
             DeadLeaderDetector::new(raft.clone(), pool.clone(), settings.id, eligibility.clone(), stopping.clone());
         let admission = Admission {
+            foreign_history: ForeignHistory::default(),
             cluster: settings.cluster,
             node: settings.id,
             instance: disk.identity.instance().clone(),
