@@ -17,7 +17,7 @@ use ringfence_replica::Stopping;
 
 use super::{
     handle::Raft,
-    network::pool::Pool,
+    network::{confirmations::Confirmations, pool::Pool},
     newcomer::{check_addresses, expect_itself},
     runtime::Runtime,
     types::{Addresses, LogId, TypeConfig},
@@ -55,6 +55,8 @@ pub struct Administrator {
     pub raft: Raft,
     /// The connections to the other members.
     pub pool: Pool,
+    /// Confirms this member's leadership with a majority.
+    pub confirmations: Confirmations,
     /// The maximum time that a change waits for a quorum.
     pub timeout: Duration,
     /// A member that doesn't answer within this time counts as unreachable.

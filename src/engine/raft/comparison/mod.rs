@@ -26,7 +26,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use openraft::{ReadPolicy, ServerState, raft::linearizable_read::LinearizerOption};
+use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use parking_lot::Mutex;
 use ringfence_consensus::{Alarm, AlarmKind};
@@ -166,7 +166,7 @@ impl Comparison {
         if !leads || last.is_some_and(|last| last.index >= index) {
             return false;
         }
-        let confirmed = raft.get_read_log_id(LinearizerOption::from(ReadPolicy::ReadIndex));
+        let confirmed = self.inner.administrator.confirmations.read_index(raft, ANSWER_TIMEOUT);
         if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(_))) {
             return false;
         }

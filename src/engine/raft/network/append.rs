@@ -19,11 +19,15 @@ use futures::{Stream, StreamExt, stream::BoxStream};
 use openraft::raft::AppendEntriesRequest;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
-use ringfence_proto::peer as pb;
+use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::{sync::oneshot, time::Sleep};
 use tonic::{Request, Status, transport::Channel};
 
-use super::{commit_notice::with_commit_notices, convert};
+use super::{
+    commit_notice::with_commit_notices,
+    confirmations::{Confirmations, Stamp},
+    convert,
+};
 use crate::{log_store::NEXT_ENTRY_PURGED, runtime::Runtime, types::TypeConfig};
 
 /// The transport that carries the replication stream to a member.
@@ -55,25 +59,26 @@ impl Transport {
 /// If the member can't be reached in time.
 pub async fn open<S>(
     transport: Transport,
-    sender: Option<pb::Sender>,
+    sender: pb::Sender,
     requests: S,
     reply_timeout: Duration,
+    confirmations: Confirmations,
 ) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send, Status>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let in_flight = InFlight::default();
-    let sent = in_flight.clone();
+    let (sent, stamps) = (in_flight.clone(), confirmations.clone());
     let purged = Arc::new(AtomicBool::new(false));
     let requests = UntilPurged { requests, purged: purged.clone() };
     let messages = with_commit_notices(requests).map(move |request| {
-        sent.add();
-        convert::append_request_to(&request, sender)
+        sent.add(stamps.stamp(&request.vote));
+        convert::append_request_to(&request, Some(sender))
     });
     let (requests_guard, given_up) = oneshot::channel();
     let messages = until(given_up, messages);
     #[cfg(madsim)]
-    let messages = in_order("stream", sender.map_or(0, |sender| sender.to), messages);
+    let messages = in_order("stream", sender.to, messages);
     let opening = transport.carry(messages);
     let answers = match Runtime::timeout(reply_timeout, opening).await {
         Ok(opened) => opened?,
@@ -82,6 +87,8 @@ where
     let answers = Answers {
         answers,
         in_flight,
+        member: sender.to,
+        confirmations,
         purged,
         reply_timeout,
         deadline_timer: deadline_timer(reply_timeout),
@@ -148,29 +155,31 @@ pub fn in_order<T: Send + 'static>(
     Box::pin(passed)
 }
 
-/// The send times of unanswered requests.
+/// The send times and stamps of unanswered requests.
 #[derive(Clone, Default)]
 struct InFlight {
-    since: Arc<Mutex<VecDeque<Instant>>>,
+    since: Arc<Mutex<VecDeque<(Instant, Stamp)>>>,
 }
 
 impl InFlight {
-    fn add(&self) {
-        self.since.lock().push_back(Instant::now());
+    fn add(&self, stamp: Stamp) {
+        self.since.lock().push_back((Instant::now(), stamp));
     }
 
-    fn settle(&self) {
-        self.since.lock().pop_front();
+    fn settle(&self) -> Option<Stamp> {
+        self.since.lock().pop_front().map(|(_, stamp)| stamp)
     }
 
     fn oldest(&self) -> Option<Instant> {
-        self.since.lock().front().copied()
+        self.since.lock().front().map(|(since, _)| *since)
     }
 }
 
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
     in_flight: InFlight,
+    member: u64,
+    confirmations: Confirmations,
     /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
@@ -187,7 +196,10 @@ impl Answers {
                 biased;
                 answer = self.answers.next() => return match answer {
                     Some(Ok(answer)) => {
-                        self.in_flight.settle();
+                        let is_accepted = matches!(answer.result, Some(Outcome::Partial(_) | Outcome::Conflict(_)));
+                        if let Some(stamp) = self.in_flight.settle().filter(|_| is_accepted) {
+                            self.confirmations.record(self.member, stamp);
+                        }
                         Some(Ok(answer))
                     }
                     // End the stream with an error. If the stream ended normally, openraft would

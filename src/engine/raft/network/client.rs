@@ -30,7 +30,9 @@ use tokio::sync::Notify;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
-    SNAPSHOT_CHUNK_BYTES, append, convert,
+    SNAPSHOT_CHUNK_BYTES, append,
+    confirmations::Confirmations,
+    convert,
     pool::{Lane, Pool},
     trouble::reason,
 };
@@ -71,6 +73,8 @@ pub struct Network {
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
+    /// Records which requests the members have accepted.
+    pub confirmations: Confirmations,
 }
 
 /// openraft's client for one member.
@@ -244,6 +248,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // comes soon.
         let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
+        let stamp = self.network.confirmations.stamp(&rpc.vote);
         let request = convert::append_request_to(&rpc, self.sender());
         let client = self.network.pool.call_client(&self.address, self.lane);
         let mut client = client.map_err(|status| rpc_error(&status))?;
@@ -254,6 +259,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // the member has lost that entry.
         if answer == AppendEntriesResponse::Conflict {
             self.report_reversion();
+        }
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            self.network.confirmations.record(self.target, stamp);
         }
         Ok(answer)
     }
@@ -278,8 +286,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
             let participation = self.network.participation.clone();
             let input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
-            let replies =
-                self.record_attempt(append::open(transport, self.sender(), input, self.network.reply_timeout).await)?;
+            let (sender, confirmations) = (self.network.pool.sender(self.target), self.network.confirmations.clone());
+            let opened = append::open(transport, sender, input, self.network.reply_timeout, confirmations).await;
+            let replies = self.record_attempt(opened)?;
             let link: &'s Self = self;
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
                 match reply {

@@ -35,6 +35,7 @@ pub mod append;
 pub mod client;
 pub mod commit_notice;
 pub mod compare;
+pub mod confirmations;
 pub mod convert;
 pub mod dead_leader;
 pub mod foreign_history;

@@ -8,9 +8,8 @@ use std::{
 
 use async_trait::async_trait;
 use openraft::{
-    ReadPolicy, ServerState,
-    errors::{ClientWriteError, LinearizableReadError, RaftError},
-    raft::linearizable_read::LinearizerOption,
+    ServerState,
+    errors::{ClientWriteError, RaftError},
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::{
@@ -60,18 +59,9 @@ impl Consensus for Node {
 
     async fn read_index(&self) -> Result<u64, ReadIndexError> {
         let timeout = self.inner.settings.quorum_timeout;
-        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
-        match self.by_quorum(self.inner.raft.get_read_log_id(option)).await {
-            Some(Ok((read, _))) if self.inner.comparison.allows_read(read.index()).await => Ok(read.index()),
-            Some(Ok(_)) => Err(ReadIndexError::NoQuorum),
-            Some(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
-                Err(ReadIndexError::NotLeader { leader: forward.leader_id })
-            }
-            Some(Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)))) | None => {
-                Err(ReadIndexError::NoQuorum)
-            }
-            Some(Err(RaftError::Fatal(_))) => Err(ReadIndexError::Stopped),
-        }
+        let confirmed = self.inner.administrator.confirmations.read_index(&self.inner.raft, timeout);
+        let index = self.by_quorum(confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
+        self.inner.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
     }
 
     async fn forward_propose(

@@ -29,6 +29,7 @@ use super::{
     network::{
         admission::Admission,
         client::Network,
+        confirmations::Confirmations,
         dead_leader::DeadLeaderDetector,
         foreign_history::ForeignHistory,
         leader_contact::LeaderContact,
@@ -165,6 +166,7 @@ impl Node {
             participation: participation.clone(),
             reply_timeout: patience,
             alarms,
+            confirmations: Confirmations::default(),
         };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
         let checkpoints = machine.checkpoints();
@@ -179,11 +181,12 @@ impl Node {
     /// Serves the peer port, and starts the background tasks.
     fn serve(settings: NodeSettings, opened: Opened, replica: Arc<Replica>, forwards: Arc<dyn Forwards>) -> Self {
         let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
-        let Network { pool, participation, reply_timeout: patience, alarms, .. } = network.clone();
+        let Network { pool, participation, reply_timeout: patience, alarms, confirmations, .. } = network.clone();
         let stopping = Stopping::new();
         let administrator = Administrator {
             raft: raft.clone(),
             pool: pool.clone(),
+            confirmations,
             timeout: settings.quorum_timeout,
             patience,
             stopping: stopping.clone(),

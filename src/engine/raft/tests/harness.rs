@@ -320,6 +320,7 @@ pub async fn network(pause: Duration) -> Network {
     let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
+        confirmations: crate::network::confirmations::Confirmations::default(),
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,
         participation,
