@@ -25,6 +25,7 @@ mod growth;
 mod handle;
 mod identity;
 mod log_store;
+mod majority;
 #[cfg(madsim)]
 mod mistakes;
 mod network;

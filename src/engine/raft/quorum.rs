@@ -43,6 +43,7 @@ use tokio::sync::Notify;
 
 use super::{
     handle::Raft,
+    majority::has_majorities,
     network::{forward::Forwarder, pool::Pool},
     runtime::Runtime,
     types::TypeConfig,
@@ -210,11 +211,6 @@ async fn is_followed(raft: &Raft, pool: &Pool, term: u64, deadline: Duration) ->
     has_majorities(&following, membership.get_joint_config())
 }
 
-/// Whether `these` contains a majority of each set of voters.
-pub fn has_majorities(these: &BTreeSet<u64>, sets: &[BTreeSet<u64>]) -> bool {
-    sets.iter().all(|voters| voters.intersection(these).count() > voters.len() / 2)
-}
-
 /// Returns the term in which this node leads. Returns `None` if the node isn't the leader, or is
 /// the only voter.
 fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<LeaderTerm>) -> Option<LeaderTerm> {
@@ -230,22 +226,4 @@ fn leads(server: &RaftServerMetrics<TypeConfig>, before: Option<LeaderTerm>) -> 
 fn silence(data: &RaftDataMetrics<TypeConfig>, led: LeaderTerm) -> Duration {
     let acked = data.last_quorum_acked.map_or(Duration::MAX, |acked| acked.elapsed());
     acked.min(led.since.elapsed())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_half_done_change_of_voters_needs_a_majority_of_each() {
-        let old = BTreeSet::from([1, 2, 3]);
-        let new = BTreeSet::from([3, 4, 5]);
-        let joint = [old.clone(), new];
-        assert!(has_majorities(&BTreeSet::from([1, 2]), &[old]));
-        assert!(
-            !has_majorities(&BTreeSet::from([1, 2, 3]), &joint),
-            "of five voters three follow, but only one of the new ones"
-        );
-        assert!(has_majorities(&BTreeSet::from([1, 3, 4]), &joint));
-    }
 }

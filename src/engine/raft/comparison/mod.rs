@@ -38,6 +38,7 @@ use self::verdict::Finding;
 use crate::{
     admin::Administrator,
     alarms::{alarm, named},
+    majority::has_majorities,
     network::{admission::Admission, compare},
     participation::Stage,
     runtime::Runtime,
@@ -210,7 +211,7 @@ impl Comparison {
                 self.note_leader(id, finding).await;
             }
             let leader_agrees = view.leader.is_none_or(|leader| agreeing.contains(&leader));
-            if is_urgent && leader_agrees && verdict::is_majority(&view.voters, &agreeing) {
+            if is_urgent && leader_agrees && has_majorities(&agreeing, &view.voters) {
                 break;
             }
         }
@@ -266,7 +267,7 @@ impl Comparison {
     /// whether they agree with each other.
     async fn outvoted_by(&self, view: &View, findings: &BTreeMap<u64, Finding>, applied: u64) -> Option<BTreeSet<u64>> {
         let opponents = verdict::opponents(findings, applied);
-        if !verdict::is_majority(&view.voters, &opponents) {
+        if !has_majorities(&opponents, &view.voters) {
             return None;
         }
         let indexes: BTreeSet<u64> = opponents.iter().map(|id| findings[id].index()).collect();

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::majority::has_majorities;
+
 /// The result of comparing another member's state with this member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
@@ -30,12 +32,6 @@ impl Finding {
     }
 }
 
-/// Whether `members` are a majority in each set of voters. There are two sets during a membership
-/// change, and otherwise one.
-pub fn is_majority(voters: &[BTreeSet<u64>], members: &BTreeSet<u64>) -> bool {
-    !voters.is_empty() && voters.iter().all(|set| 2 * set.intersection(members).count() > set.len())
-}
-
 /// Returns the members that may outvote this member. These are the members whose state differs from
 /// this member's. If the leader lacks entries that this member has applied, they also include every
 /// member that has applied fewer entries than this member.
@@ -60,7 +56,7 @@ pub fn outvoted_by(
         let agreeing: BTreeSet<u64> = hashes.iter().filter(|(_, other)| *other == hash).map(|(id, _)| *id).collect();
         let leader_lacks = agreeing.iter().any(|id| matches!(findings.get(id), Some(Finding::LeadsWithout(_))));
         let differs = leader_lacks || own.is_some_and(|own| own != *hash);
-        (differs && is_majority(voters, &agreeing)).then_some(agreeing)
+        (differs && has_majorities(&agreeing, voters)).then_some(agreeing)
     })
 }
 

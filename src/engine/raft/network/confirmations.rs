@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use ringfence_consensus::ReadIndexError;
 use tokio::sync::Notify;
 
-use crate::{handle::Raft, quorum::has_majorities, types::Vote};
+use crate::{handle::Raft, majority::has_majorities, types::Vote};
 
 /// The moment at which the leader sent a request: its term, and the number of reads begun by then.
 #[derive(Clone, Copy, Debug)]

@@ -31,7 +31,7 @@ use super::{
     peers::Peers,
     pool::Pool,
 };
-use crate::{handle::Raft, quorum::has_majorities, runtime::Runtime};
+use crate::{handle::Raft, majority::has_majorities, runtime::Runtime};
 
 /// The pause between two checks while this member has a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(125);
