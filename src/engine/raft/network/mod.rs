@@ -3,6 +3,7 @@
 //!
 //! - [`client`] sends openraft's messages to a member.
 //! - [`append`] pipelines the replication stream.
+//! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`commit_notice`] decides when to tell a follower about a new commit index.
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
