@@ -81,7 +81,7 @@ class Values(Case):
     def test_the_chart_knows_exactly_the_servers_keys(self) -> None:
         run("tar", "-xf", package("*-linux-*.tar.gz"), "-C", self.directory, "--wildcards", "*/bin")
         (server,) = self.directory.glob("*/bin/ringfenced")
-        flags = run(server, "--help").split("Keys of the configuration:")[1]
+        flags = run(server, "--help").split("Configuration keys:")[1]
         keys = [flag.replace("-", "_") for flag in re.findall(r"(?m)^ +--([\w-]+)", flags)]
         listed = run("tar", "-xOf", package("*-chart.tgz"), "ringfence/files/keys.txt")
         self.assertCountEqual(listed.split(), keys, "update packaging/chart/files/keys.txt")
