@@ -12,11 +12,14 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.stream.LongStream;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryOneTime;
+import org.apache.zookeeper.AddWatchMode;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.Op;
@@ -33,6 +36,8 @@ import org.apache.zookeeper.ZooKeeper;
 public final class Load {
     static final byte[] VALUE = new byte[256];
     static final int CREATES_PER_MULTI = 100;
+    /** More writes than a watcher can fall behind. */
+    static final int WRITES_REMEMBERED = 1 << 18;
     static final ExecutorService THREADS = Executors.newCachedThreadPool();
 
     interface Operation {
@@ -167,7 +172,50 @@ public final class Load {
         return latencies.build();
     }
 
+    /**
+     * Each client watches all nodes, while one writer changes them. An operation is one event at
+     * one client, and lasts from the start of the write. Clients don't read the changed node.
+     */
+    void fanOut(int size, int clients, int seconds) throws Exception {
+        var writes = new AtomicLongArray(WRITES_REMEMBERED);
+        var arrived = new Semaphore(0);
+        var watchers = new ArrayList<ZooKeeper>();
+        var latencies = new ArrayList<LongStream.Builder>();
+        var writer = session("client", 0).getZookeeperClient().getZooKeeper();
+        var parent = parent(writer, size);
+        for (int number = 0; number < clients; number++) {
+            var zk = session("client", number).getZookeeperClient().getZooKeeper();
+            var own = LongStream.builder();
+            int[] seen = {0};
+            // Without this, a member that lags could report writes of the previous workload.
+            sync(zk, parent).get();
+            zk.addWatch(parent, event -> {
+                if (event.getType() != Watcher.Event.EventType.NodeDataChanged) return;
+                own.add(System.nanoTime() - writes.get(seen[0]++ % WRITES_REMEMBERED));
+                arrived.release();
+            }, AddWatchMode.PERSISTENT_RECURSIVE);
+            watchers.add(zk);
+            latencies.add(own);
+        }
+        System.out.println("begin");
+        long begun = System.nanoTime();
+        int written = 0;
+        for (; System.nanoTime() - begun < seconds * 1_000_000_000L; written++) {
+            writes.set(written % WRITES_REMEMBERED, System.nanoTime());
+            writer.setData(parent + "/" + written % size, VALUE, -1);
+        }
+        if (!arrived.tryAcquire(written * clients, 30, TimeUnit.SECONDS)) {
+            throw new IllegalStateException("events are missing");
+        }
+        report(latencies.stream().map(LongStream.Builder::build).toList(), begun);
+        for (var zk : watchers) zk.removeAllWatches(parent, Watcher.WatcherType.Any, false);
+    }
+
     void measure(String workload, int size, int clients, int seconds) throws Exception {
+        if (workload.equals("watch")) {
+            fanOut(size, clients, seconds);
+            return;
+        }
         var tasks = new ArrayList<Callable<LongStream>>();
         for (int number = 0; number < clients; number++) {
             var operation = prepare(workload, size, number);
@@ -177,6 +225,10 @@ public final class Load {
         long begun = System.nanoTime();
         List<LongStream> results = new ArrayList<>();
         for (var task : THREADS.invokeAll(tasks)) results.add(task.get());
+        report(results, begun);
+    }
+
+    static void report(List<LongStream> results, long begun) {
         double took = (System.nanoTime() - begun) / 1e9;
         long[] all = results.stream().flatMapToLong(one -> one).sorted().toArray();
         System.out.printf(Locale.ROOT,

@@ -4,7 +4,7 @@ import argparse
 import sys
 from pathlib import Path
 
-from . import curves, java_client, page, results, rounds, same_client, table
+from . import curves, full_run, java_client, page, results, rounds, same_client, table, words
 from .measuring import disk_sync_ms
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
@@ -15,7 +15,7 @@ RESULTS, PAGE = HOME / "results.json", HOME / "page.html"
 
 def arguments():
     parser = argparse.ArgumentParser(prog="scripts/bench", add_help=False)
-    parser.add_argument("--peers", default="etcd,zookeeper")
+    parser.add_argument("--peers")
     parser.add_argument("--workloads")
     parser.add_argument("--clients", type=int, default=rounds.CLIENTS)
     parser.add_argument("--rounds", type=int)
@@ -30,13 +30,25 @@ def arguments():
     parser.add_argument("--json", type=Path, default=RESULTS)
     parser.add_argument("--page", type=Path, default=PAGE)
     parser.add_argument("--publish", action="store_true")
+    parser.add_argument("--resume", action="store_true")
+    parser.add_argument("--parts")
     parser.add_argument("--note")
     given = parser.parse_args(sys.argv[3:])
     if given.java_client and (given.same_client or given.curves or given.workloads):
         parser.error("--java-client can't be combined with --same-client, --curves or --workloads")
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
-    given.seconds = given.seconds or (3 if given.quick else 10)
+    chosen = given.files or given.peers or given.workloads or given.same_client or given.java_client or given.curves
+    given.full = given.publish and not chosen and given.clients == rounds.CLIENTS
+    if (given.resume or given.parts) and not given.full:
+        parser.error("--resume and --parts need --publish, and no other option that chooses what to measure")
+    prefixes = tuple(given.parts.split(",")) if given.parts else ()
+    given.parts = [name for name in full_run.PARTS if name.startswith(prefixes)]
+    if not all(prefix and any(name.startswith(prefix) for name in given.parts) for prefix in prefixes):
+        parser.error(f"parts are {', '.join(full_run.PARTS)}")
+    if not given.full:
+        given.seconds = given.seconds or (3 if given.quick else 10)
+    given.peers = given.peers or "etcd,zookeeper"
     given.minutes = given.minutes or given.hours * 60
     if given.same_client:
         given.peers = "etcd"
@@ -56,17 +68,14 @@ def arguments():
 def measure(given):
     """Curves, or what etcd's client gets, if that is asked for; else workloads. What was measured is saved as it comes, so that what is broken off isn't lost."""
     sync_ms = disk_sync_ms()
-    if given.java_client:
-        run = java_client.measure(given.programs, given.clients, given.rounds, given.seconds)
-        # This part names its own machine, so that it can be published beside older results.
-        results.save({"java_client": {**run, "machine": results.machine(sync_ms)}}, given.json)
-        return
     # `scripts/release` leaves its programs in a directory of this name.
     settings = {"rounds": given.rounds, "seconds": given.seconds, "shipped": given.programs.name == "shipped"}
     found = {"machine": results.machine(sync_ms), "settings": settings}
-    versions = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
-    # Beside what another file has measured, of other versions perhaps.
-    found |= {"versions": {} if given.same_client else versions}
+    if given.java_client:
+        run = java_client.measure(given.programs, given.clients, given.rounds, given.seconds)
+        results.save({**found, "versions": run["versions"], "java_client": run}, given.json)
+        return
+    found["versions"] = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
     found |= {"workloads": {}, "rounds": {}, "curves": {}, "same_client": {}}
     print(f"A sync of this disk takes {sync_ms:.2f} ms.", file=sys.stderr)
     if given.curves:
@@ -75,8 +84,7 @@ def measure(given):
             found["curves"][name] = curves.measure(name, given.names, given.programs, given.versus, given.minutes)
             results.save(found, given.json)
     elif given.same_client:
-        of_both = same_client.measure(given.cases, given.rounds, given.seconds, given.programs, given.versus)
-        found["same_client"] = {"versions": versions, "workloads": rounds.medians(of_both)}
+        found["same_client"] = same_client.measure(given, given.cases, given.seconds)
         results.save(found, given.json)
     else:
         turns = rounds.measure(given.names, given.cases, given.rounds, given.seconds, given.programs, given.versus)
@@ -89,11 +97,14 @@ def measure(given):
 def main():
     given = arguments()
     end_in_order()
-    if not given.files:
-        try:
+    succeeded = True
+    try:
+        if given.full:
+            succeeded = full_run.measure(given)
+        elif not given.files:
             measure(given)
-        except NotReady as error:
-            raise SystemExit(str(error))
+    except NotReady as error:
+        raise SystemExit(str(error))
     everything = results.joined(given.files.split(",") if given.files else [given.json])
     if given.note is not None:
         everything["note"] = given.note
@@ -112,6 +123,10 @@ def main():
     if given.publish:
         publish(everything)
         print(f"Published in {DOCUMENT}.", file=sys.stderr)
+    for line in words.missing(everything):
+        print(f"Missing: {line}", file=sys.stderr)
+    if not succeeded:
+        raise SystemExit("Parts have failed. Add --resume to measure only what is missing.")
 
 
 main()

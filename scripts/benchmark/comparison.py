@@ -5,6 +5,7 @@ from itertools import product
 from statistics import median
 
 from .charts import number
+from .client_targets import multiple
 from .curves import STEADY, STEADY_RATE
 from .pictures import FIGURES, OPS, P99, label
 from .rounds import CLIENTS
@@ -29,29 +30,29 @@ BETTER = {
 # What stands behind a workload's name, if it isn't the clients' usual way.
 WAYS = {"": f"{CLIENTS} clients, a connection each", "1 connection": f"{CLIENTS} clients on one connection", "1 client": "One client"}
 # The figures of a cell, each with whether more is better.
-OWN_CLIENTS = [("ops_per_s", True), ("p99_ms", False)]
+OWN_CLIENTS = [("ops_per_s", True), ("p99_ms", False), ("cpu_us_per_op", False)]
 SAME_CLIENT = [("ops_per_s", True), ("cpu_us_per_op", False)]
 
 
 def summary(results: dict) -> tuple[list[str], list[list[str]]]:
-    """Returns the head and rows of the table of Ringfence's throughput divided by each peer's."""
+    """Returns the head and rows of the table of Ringfence's figures divided by each peer's."""
     head, columns = ["Workload"], []
     fair = [(results[part], "same client") for part in ("same_client", "java_client")]
     for run, how in [*fair, (results, "own clients")]:
         for peer, version in run.get("versions", {}).items():
-            if peer != "ringfence":
+            if peer != "ringfence" and run["workloads"]:
                 head.append(f"{TITLES[peer]} {version}, {how}")
-                columns.append([ratio(run["workloads"].get(name, {}), peer) for name in DOES])
+                columns.append([ratio(run["workloads"].get(name, {}), peer, run is not results) for name in DOES])
     labels = [f"`{name}`: {does}" for name, does in DOES.items()]
     rows = [list(row) for row in zip(labels, *columns, strict=True)]
     return head, [row for row in rows if set(row[1:]) - {"–"}]
 
 
-def ratio(systems: dict, peer: str) -> str:
-    ours, theirs = (systems.get(name, {}).get("ops_per_s") for name in ["ringfence", peer])
-    if ours is None or not theirs:
+def ratio(systems: dict, peer: str, with_cpu: bool) -> str:
+    rate, cpu = (multiple(systems, peer, figure) for figure in ["ops_per_s", "cpu_us_per_op"])
+    if rate is None:
         return "–"
-    return f"{ours / theirs:.{1 if ours >= theirs else 2}f}×"
+    return f"{rate:.{1 if rate >= 1 else 2}f}×" + (f" / {cpu:.2f}×" if with_cpu and cpu else "")
 
 
 def workloads(results: dict) -> Iterator[list[str]]:
@@ -77,7 +78,7 @@ def same_client(measured: dict) -> Iterator[list[str]]:
     for case, systems in measured.items():
         name, *ways = case.split(", ")
         what = ", ".join([f"`{name}`", *(WAYS[way] for way in ways)])
-        yield [what, *cells([systems["ringfence"], systems["etcd"]], SAME_CLIENT)]
+        yield [what, *cells([systems.get(name, {}) for name in ["ringfence", "etcd"]], SAME_CLIENT)]
 
 
 def cells(systems: list[dict], figures: list[tuple[str, bool]]) -> list[str]:

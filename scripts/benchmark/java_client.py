@@ -18,15 +18,16 @@ from .measuring import TICKS, machine_time, used
 from .rounds import NODES, told
 from .systems.as_zookeeper import RingfenceAsZooKeeper
 from .systems.common import NotReady
+from .systems.jars import class_path
 from .systems.ringfence import Ringfence
 from .systems.zookeeper import QUIET, ZooKeeper
 
-WORKLOADS = ["put", "get", "lock", "handoff"]
+WORKLOADS = ["put", "get", "lock", "handoff", "watch"]
 KEYS = 1000
 # The small and the large size of each workload that runs on Ringfence alone.
 SIZES = {"children": (100, 100_000), "watches": (100, 10_000)}
 # ZooKeeper's rounds that don't count, so that its JVMs can compile the hot code. Ringfence has one.
-WARMUP_ROUNDS = 7
+WARMUP_ROUNDS = 6
 PREPARED_WITHIN_S = 300
 
 Figures = dict[str, float]
@@ -96,14 +97,6 @@ def compiling(pids: list[int]) -> float:
     return ticks / TICKS
 
 
-def class_path() -> str:
-    command = ["scripts/zookeeper", "classpath", str(Path(__file__).with_name("Load.java"))]
-    done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode:
-        raise NotReady("--java-client needs Java 17, Maven, and ZooKeeper's jars.")
-    return done.stdout.strip()
-
-
 def medians(measured: Rounds) -> dict[str, dict[str, Figures]]:
     def middle(rounds: list[Figures]) -> Figures:
         return {figure: median(one[figure] for one in rounds) for figure in rounds[0]}
@@ -115,7 +108,7 @@ def medians(measured: Rounds) -> dict[str, dict[str, Figures]]:
 
 def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str, Any]:
     """Returns the results' part `java_client`. A single round is a quick look, with cold JVMs."""
-    classes = class_path()
+    classes = class_path(Path(__file__).with_name("Load.java"))
     ours, theirs = RingfenceAsZooKeeper(programs), ZooKeeper(programs, None, classes)
     systems: list[RingfenceAsZooKeeper | ZooKeeper] = [ours, theirs]
     warmups = WARMUP_ROUNDS if rounds > 1 else 1
@@ -127,7 +120,7 @@ def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str
             system.start(NODES)
         versions = {
             ours.name: Ringfence(programs, None).version(),
-            theirs.name: theirs.running_version(),
+            theirs.name: theirs.version(),
         }
         client = Client(classes, clients, seconds)
         running.callback(client.stop)
@@ -153,7 +146,6 @@ def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str
             "rounds": rounds,
             "seconds": seconds,
             "warmup_s": warmups * len(WORKLOADS) * seconds,
-            "shipped": programs.name == "shipped",
         },
         "workloads": medians(workloads),
         "sizes": medians(sizes),

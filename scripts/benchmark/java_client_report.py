@@ -14,6 +14,7 @@ WORKLOADS = {
     "get": "sync + getData",
     "lock": "InterProcessMutex, one each",
     "handoff": "InterProcessMutex, one for all",
+    "watch": "events of a recursive watch each, 1 writer",
 }
 SIZES = {
     "children": "create, stat of the parent, delete: {} children",
@@ -46,7 +47,8 @@ def tables(run: dict[str, Any]) -> Iterator[tuple[str, list[str], list[list[str]
 def method(run: dict[str, Any]) -> str:
     settings = run["settings"]
     jit = median(systems["zookeeper"]["jit_share"] for systems in run["workloads"].values())
-    built = "" if settings["shipped"] else " Ringfence wasn't built by `scripts/release`."
+    # Older files have a machine for this part alone.
+    machine = f" {words.machine(run)}" if "machine" in run else ""
     return (
         f"{words.systems(run)}, both called by {settings['clients']} sessions of ZooKeeper's "
         "client and Curator in one JVM, which shares the servers' CPUs (`scripts/bench "
@@ -54,5 +56,5 @@ def method(run: dict[str, Any]) -> str:
         f"{settings['seconds']} s, and CPU time is per operation. "
         "ZooKeeper has its start script's heap limit of 1000 MB. "
         f"It warmed up for {settings['warmup_s']} s, and its JIT compilers then took {jit:.0%} of "
-        f"its CPU time.{built} {words.machine(run)}"
+        f"its CPU time.{machine}"
     )

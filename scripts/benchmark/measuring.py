@@ -83,7 +83,7 @@ def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None
     """One run. Its result is that of the program, what the servers used between the moments when it began and ended to count, and as `stolen`
     the part of the processors' time that the machine's host kept back meanwhile."""
     warmup = min(2, seconds) if warmup is None else warmup
-    command = [*system.command(workload), "--clients", clients, "--duration", f"{seconds}s", "--warmup", f"{warmup}s"]
+    command = [*system.command(workload), "--clients", clients, "--duration", f"{seconds}s", "--warmup", f"{round(warmup * 1000)}ms"]
     given = {"--rate": rate, "--keys": keys, "--value-size": value_bytes, "--connections": connections, "--writers": writers}
     for name, value in given.items():
         command += [name, value] if value is not None else []
@@ -105,6 +105,9 @@ def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None
                 looks.append(used(system.pids))
                 if each_second:
                     each_second(last["at_s"], looks[-1])
+    except BaseException:
+        process.kill()
+        raise
     finally:
         alarm.cancel()
         if process.poll() is None and not looks:

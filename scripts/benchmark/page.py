@@ -42,7 +42,7 @@ def html(results):
 </head>
 <body>
 <h1>Ringfence beside its peers</h1>
-<ul class="muted">{"".join(f"<li>{escape(one)}</li>" for one in words.method(results))}</ul>
+<ul class="muted">{"".join(f"<li>{escape(one)}</li>" for one in [*words.method(results), words.rounds(results), *words.missing(results)] if one)}</ul>
 {"".join(sections(results))}</body>
 </html>
 """

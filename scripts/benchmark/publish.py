@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from . import comparison, java_client_report, results, words
+from .curves import HOLD_SECONDS
 from .failover import LOOK_S
 from .pictures import of_curve
 
@@ -47,34 +48,38 @@ def parts(everything: dict) -> Iterator[str]:
     head, rows = comparison.summary(everything)
     if rows:
         yield (
-            "Ringfence's throughput as a multiple of each peer's. A comparison with the same "
-            "client is the fair one; with their own clients, the client libraries count too."
+            "Ringfence's throughput as a multiple of each peer's. After the slash is its servers' "
+            "CPU time per operation, where less is better. A comparison with the same client is "
+            "the fair one; with their own clients, the client libraries count too."
         )
         yield table(head, rows)
+    if incomplete := [*words.missing(everything), *words.errors(everything)]:
+        yield "**Missing results and failed operations:**"
+        yield "\n".join(f"- {one}" for one in incomplete)
     yield "## Method"
     yield "\n".join(f"- {one}" for one in words.method(everything))
-    yield (
-        "`scripts/failover`, `scripts/overload` and `scripts/snapshots` measure lost leaders, "
-        "expiring sessions and snapshots. The best figures below are **bold**."
-    )
+    yield "The best figures below are **bold**."
     if everything["same_client"]:
         yield "## With the same client"
+        run = everything["same_client"]
+        rounds = " Figures are medians of {rounds} rounds of {seconds} s.".format(**run["settings"]) if "settings" in run else ""
         yield (
-            f"{words.systems(everything['same_client'])}, both called through the Rust etcd client "
-            "(`scripts/bench --same-client`). Operations a second / CPU µs per operation."
+            f"{words.systems(run)}, both called through the Rust etcd client "
+            f"(`scripts/bench --same-client`). Operations a second / CPU µs per operation.{rounds}"
         )
-        measured = everything["same_client"]["workloads"]
-        yield table(["Workload", "Ringfence", "etcd"], comparison.same_client(measured))
+        yield table(["Workload", "Ringfence", "etcd"], comparison.same_client(run["workloads"]))
+        yield " ".join(comparison.better(run))
     if everything["java_client"]:
         yield f"## {java_client_report.TITLE}"
-        for introduction, head, rows in java_client_report.tables(everything["java_client"]):
-            yield introduction
-            yield table(head, rows)
+        wins = " ".join(comparison.better(everything["java_client"]))
+        tables = java_client_report.tables(everything["java_client"])
+        for (introduction, head, rows), after in zip(tables, [wins, ""]):
+            yield from (introduction, table(head, rows), after)
     if everything["workloads"]:
         yield "## With their own clients"
         yield (
-            "Operations a second / p99 in ms, including the wait for a contended lock or election. "
-            f"{FIGURES.name} also has clients on one connection."
+            "Operations a second / p99 in ms / CPU µs per operation. The p99 includes the wait for "
+            f"a contended lock or election. {words.rounds(everything)}"
         )
         systems = [words.TITLES[name] for name in everything["versions"]]
         yield table(["Workload", *systems], comparison.workloads(everything))
@@ -90,6 +95,12 @@ def parts(everything: dict) -> Iterator[str]:
     head, rows = comparison.growth(everything["curves"])
     if rows:
         yield "## Growth"
+        if everything["run"]:
+            yield (
+                f"Each figure is one measurement of {everything['run']['growth_s']} s, or {HOLD_SECONDS} s for "
+                "`hold`, so small differences are noise. ZooKeeper's JVMs have less time to warm up "
+                "than above. `scripts/bench --curves` also measures the sizes between."
+            )
         yield table(head, rows, labels=2)
         yield pictures(everything["curves"])
     others = list(comparison.others(everything))
@@ -101,6 +112,8 @@ def parts(everything: dict) -> Iterator[str]:
 def pictures(curves: dict) -> str:
     """Writes the charts in `SHOWN` to files, and returns the lines that show them."""
     lines = []
+    # Two points make no picture.
+    curves = {name: curve for name, curve in curves.items() if len(curve["systems"].get("ringfence", [])) > 2}
     for chart in (chart for name, curve in curves.items() for chart in of_curve(name, curve)):
         if chart.name in SHOWN:
             file = PICTURES / f"{chart.name}.svg"

@@ -8,6 +8,8 @@ import subprocess
 import time
 from pathlib import Path
 
+from . import compact
+
 
 def machine(sync_ms):
     memory = next(line for line in Path("/proc/meminfo").read_text().splitlines() if line.startswith("MemTotal"))
@@ -40,7 +42,7 @@ def commit():
 
 
 # What is measured, of which a later file counts instead of an earlier one.
-PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "versions", "failover", "undisturbed", "overload", "snapshots"]
+PARTS = ["workloads", "rounds", "curves", "same_client", "java_client", "versions", "failover", "undisturbed", "overload", "snapshots", "run"]
 
 
 def joined(files):
@@ -88,4 +90,4 @@ def read(file):
 def save(results, file):
     file = Path(file)
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps(results, indent=1) + "\n")
+    file.write_text(compact.text(results) + "\n")

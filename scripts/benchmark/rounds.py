@@ -89,10 +89,10 @@ def undisturbed(system, case, seconds):
     return min(tries, key=lambda result: result.get("stolen", -1))
 
 
-def attempt(system, case, seconds):
+def attempt(system, case, seconds, warmup=None):
     try:
         how = {"rate": case.rate, "connections": case.connections, "writers": case.writers}
-        return run(system, case.workload, clients=case.clients, seconds=seconds, **how)
+        return run(system, case.workload, clients=case.clients, seconds=seconds, warmup=warmup, **how)
     except Failed as failed:
         return {"failed": str(failed)}
 

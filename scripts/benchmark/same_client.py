@@ -2,17 +2,16 @@
 
 Both run all the time and take turns of some seconds, so that whatever else the machine does hits both alike."""
 
-import sys
+from argparse import Namespace
 from pathlib import Path
 
-from .rounds import CLIENTS, NODES, Case, attempt, told
+from . import turns
+from .rounds import CLIENTS, Case
 from .systems import Etcd, Ringfence
 
 CASES = [Case(workload, CLIENTS) for workload in ("put", "get", "lock", "handoff", "elect", "watch")]
 # Most programs have one client for all of their tasks.
 CASES += [Case(workload, CLIENTS, connections=1) for workload in ("put", "get", "lock", "handoff")]
-
-Results = dict[str, dict[str, list[dict]]]
 
 
 class RingfenceAsEtcd(Ringfence):
@@ -28,22 +27,11 @@ class RingfenceAsEtcd(Ringfence):
         return [self.versus / "ringfence-versus", "etcd", workload, "--endpoints", self.endpoints]
 
 
-def measure(cases: list[Case], rounds: int, seconds: int, programs: Path, versus: Path) -> Results:
-    """For each case, as text, the results of both systems' rounds."""
-    systems: list[RingfenceAsEtcd | Etcd] = [RingfenceAsEtcd(programs, versus), Etcd(programs, versus)]
-    results: Results = {str(case): {system.name: [] for system in systems} for case in cases}
-    try:
-        for system in systems:
-            system.start(NODES)
-        for turn in range(rounds):
-            for case in cases:
-                for system in systems:
-                    result = attempt(system, case, seconds)
-                    results[str(case)][system.name].append(result)
-                    print(f"round {turn + 1} of {rounds}: {system.name} {case}: {told(result)}", file=sys.stderr)
-                # Whoever was second is first the next time.
-                systems.reverse()
-    finally:
-        for system in systems:
-            system.stop()
-    return results
+def measure(given: Namespace, cases: list[Case], seconds: int, warmup_s: float | None = None) -> dict:
+    """Returns the results' part `same_client`."""
+    systems = [system(given.programs, given.versus) for system in (RingfenceAsEtcd, Etcd)]
+    return {
+        "versions": {system.name: system.version() for system in systems},
+        "settings": {"rounds": given.rounds, "seconds": seconds},
+        "workloads": turns.measure(systems, cases, given.rounds, seconds, warmup_s),
+    }

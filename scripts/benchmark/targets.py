@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from statistics import median
 
+from . import client_targets
 from .curves import WORK_RATE
-from .rounds import CLIENTS, SAME_WORK_RATE
+from .rounds import SAME_WORK_RATE
 
 PEER = "etcd"
 NOT_MEASURED = "not measured"
@@ -23,15 +24,12 @@ class Row:
 def judge(results):
     workloads, curves = results["workloads"], results["curves"]
     rows = [
-        *many(workloads, "", f", {CLIENTS} clients"),
-        *many(workloads, ", 1 connection", f", {CLIENTS} clients on one connection"),
-        *alone(results, "put"),
-        *by_etcds_client(results["same_client"].get("workloads", {})),
+        *(Row(*verdict) for verdict in client_targets.same_client(results)),
+        *(Row(*verdict) for verdict in client_targets.one_client(results)),
         *by_java_client(results["java_client"]),
-        # To take a lock is a write, and to release it another.
-        *alone(results, "lock", writes=2),
         watchers(curves),
-        *same_work(workloads),
+        # A full run doesn't restart the servers between rounds, so their work differs.
+        *same_work({} if results["run"] else workloads),
         more_work(curves),
         million_keys(curves),
         restart(curves),
@@ -46,42 +44,8 @@ def judge(results):
     return rows
 
 
-def many(workloads, case, clients):
-    """What many clients do, on connections of their own or on one."""
-    wanted = [
-        ("put", "ops_per_s", "put, operations a second", {"at_least": 8}),
-        ("put", "p99_ms", "put, p99", {"at_most": 1 / 5}),
-        ("lock", "ops_per_s", "lock and release, own locks, pairs a second", {"at_least": 8}),
-        ("handoff", "ops_per_s", "one lock, hand-offs a second", {"at_least": 8}),
-        ("get", "ops_per_s", "linearizable get, a second", {"at_least": 6}),
-        ("stale-get", "ops_per_s", "stale get, a second", {"at_least": 6}),
-        ("watch", "ops_per_s", "watch, events a second, 1 writer", {"at_least": 4}),
-        ("watch, 64 writers", "ops_per_s", "watch, events a second, 64 writers", {"at_least": 4}),
-        ("put", "cpu_us_per_op", "servers' processor time for a put", {"at_most": 1 / 8}),
-    ]
-    for workload, figure, what, bound in wanted:
-        yield ratio(workloads, workload + case, figure, what + clients, **bound)
-
-
-def by_etcds_client(workloads):
-    """Both are asked by etcd's client."""
-    for workload, at_least in [("put", 3), ("get", 3), ("lock", 3), ("handoff", 3), ("watch", 2)]:
-        yield ratio(workloads, workload, "ops_per_s", f"etcd's client, {workload}, a second", at_least=at_least)
-        yield ratio(workloads, workload, "cpu_us_per_op", f"etcd's client, {workload}, servers' processor time", at_most=1 / 3)
-
-
 def by_java_client(run: dict) -> Iterator[Row]:
-    """Compares with ZooKeeper, and large parents and sessions with small ones."""
-    wanted = [
-        ("ops_per_s", "a second", {"at_least": 4}),
-        ("cpu_us_per_op", "servers' processor time", {"at_most": 1 / 4}),
-        ("resident_mib", "memory", {"at_most": 1 / 5}),
-        ("p99_ms", "p99", {"at_most": 1}),
-    ]
-    for workload in run.get("workloads", {}):
-        for figure, words, bound in wanted:
-            what = f"ZooKeeper's client, {workload}, {words}"
-            yield ratio(run["workloads"], workload, figure, what, peer="zookeeper", **bound)
+    """Compares large parents and sessions with small ones."""
     for name, sizes in run.get("sizes", {}).items():
         small, large = sorted(sizes, key=int)
         cost = sizes[large]["cpu_us_per_op"] / sizes[small]["cpu_us_per_op"]
@@ -89,42 +53,12 @@ def by_java_client(run: dict) -> Iterator[Row]:
         yield Row(what, "≤ 1", f"{cost:.2f}×", cost <= 1)
 
 
-def figures(workloads, case, peer=PEER):
-    """Ours and the peer's, or None."""
-    systems = workloads.get(case, {})
-    pair = systems.get("ringfence"), systems.get(peer)
-    return pair if all(one and "failed" not in one for one in pair) else None
-
-
-def ratio(workloads, case, figure, what, at_least=None, at_most=None, peer=PEER):
-    target = f"≥ {at_least}×" if at_least else f"≤ {fraction(at_most)}"
-    pair = figures(workloads, case, peer)
-    if not pair or not pair[1].get(figure):
-        return Row(what, target)
-    measured = pair[0][figure] / pair[1][figure]
-    met = measured >= at_least if at_least else measured <= at_most
-    return Row(what, target, f"{measured:.2f}×", met)
-
-
-def alone(results, workload, writes=1):
-    """One client: half of what the peer takes, and no more than three syncs for each write of an operation."""
-    case = f"{workload}, 1 client"
-    yield ratio(results["workloads"], case, "p50_ms", f"{case}, p50", at_most=1 / 2)
-    ours, sync = results["workloads"].get(case, {}).get("ringfence"), results.get("machine", {}).get("sync_ms")
-    each = f", each of {writes} writes" if writes > 1 else ""
-    what, target = f"{case}, p50{each} against a sync of the disk", "≤ 3×"
-    if ours and sync and "failed" not in ours:
-        measured = ours["p50_ms"] / writes / sync
-        yield Row(what, target, f"{measured:.1f}×", measured <= 3)
-    else:
-        yield Row(what, target)
-
-
 def same_work(workloads):
     """What each server has in memory, and what the machine gives for all three: they share the pages of their program."""
     case, what = f"put, {SAME_WORK_RATE}/s", "memory after the same work"
-    yield ratio(workloads, case, "resident_mib", what, at_most=1 / 5)
-    yield ratio(workloads, case, "proportional_mib", f"{what}, pages that servers share counted once", at_most=1 / 5)
+    for figure, subject in [("resident_mib", what), ("proportional_mib", f"{what}, pages that servers share counted once")]:
+        measured = client_targets.multiple(workloads.get(case, {}), PEER, figure)
+        yield Row(subject, "≤ 1/5") if measured is None else Row(subject, "≤ 1/5", f"{measured:.2f}×", measured <= 1 / 5)
 
 
 def fraction(number):

@@ -36,42 +36,53 @@ def systems(results):
 def rounds(results: dict) -> str:
     """How often it was measured, and what counts."""
     s = results.get("settings", {})
-    if not s:
+    if not s or not results["workloads"]:
         return ""
     times = {figures["rounds"] for by_system in results["workloads"].values() for figures in by_system.values() if "rounds" in figures} or {s["rounds"]}
     if times == {1}:
         return f"Figures are of one round of {s['seconds']} s."
     many = f"{min(times)} to {max(times)}" if len(times) > 1 else str(*times)
-    return (
-        f"Figures are medians of {many} rounds of {s['seconds']} s each. "
-        f"Rounds with over {STOLEN_AT_MOST:.0%} CPU steal were repeated, except at a fixed rate."
-    )
+    text = f"Figures are medians of {many} rounds of {s['seconds']} s each."
+    if results["run"]:
+        return f"{text} ZooKeeper first runs one round that doesn't count."
+    return f"{text} Rounds with over {STOLEN_AT_MOST:.0%} CPU steal were repeated, except at a fixed rate."
 
 
 def method(results: dict) -> list[str]:
     """How it was measured, a few sentences for each point."""
-    if results["java_client"] and "machine" not in results:
-        # That part describes its own method.
-        return []
     guided = results.get("settings", {}).get("shipped")
     built = " Ringfence is built by `scripts/release --profile-guided`." if guided else ""
+    once = " All figures are from one run." if results["run"] else ""
     points = [
         f"{systems(results)}.{built}",
-        machine(results),
+        machine(results) + once,
         results.get("note", ""),
-        "One system runs at a time, and syncs every write. CPU time, memory and disk bytes are "
-        "totals of its three servers.",
-        "The clients are in Rust, share the servers' CPUs, and send one request at a time. Unless "
-        f"stated, there are {CLIENTS} with a connection each, and 1000 keys with 256-byte values. "
-        "Clients on one connection model the tasks of one program.",
-        rounds(results),
+        "One system is under load at a time, and syncs every write. CPU time, memory and disk "
+        "bytes are totals of its three servers.",
+        "The clients share the servers' CPUs, and send one request at a time. Unless stated, they "
+        f"are in Rust, there are {CLIENTS} with a connection each, and 1000 keys with 256-byte values.",
         "ZooKeeper's `get` is `sync` plus a read, which isn't promised to be linearizable. Its "
-        "locks use the usual recipe, and its automatic renewals can't be measured. etcd has no "
-        "semaphores.",
+        "locks use the usual recipe, and its automatic renewals can't be measured. Its events carry "
+        "no value: its Rust client reads the changed node, and its Java client doesn't. etcd has "
+        "no semaphores.",
         "Ringfence replicates renewals, and batches them for up to half a second when there are "
         "many. In etcd only the leader sees them.",
     ]
     return [point for point in points if point]
+
+
+def missing(results: dict) -> list[str]:
+    """A line for each part of a full run that is incomplete."""
+    return [f"`{name}`: {why}" for name, why in results["run"].get("missing", {}).items()]
+
+
+def errors(results: dict) -> list[str]:
+    """A line for each case in which operations failed."""
+    cases = [*results["workloads"].items(), *results["same_client"].get("workloads", {}).items()]
+    for curve in results["curves"].values():
+        for name, points in curve["systems"].items():
+            cases += [(f"{one}, {point['size']} {curve['axis']}", {name: point[one]}) for point in points for one in curve["workloads"]]
+    return [f"{TITLES[name]}, {case}: {of['errors']} failed operations" for case, systems in cases for name, of in systems.items() if of.get("errors")]
 
 
 def steady():

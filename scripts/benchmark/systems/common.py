@@ -10,7 +10,6 @@ from pathlib import Path
 
 HOME = Path(".ringfence/bench")
 READY_WITHIN_S = 60
-STOPPED_WITHIN_S = 30
 
 
 class NotReady(Exception):
@@ -76,13 +75,8 @@ class Processes:
         self.running[node].wait()
 
     def end(self):
-        for process in self.running.values():
-            process.send_signal(signal.SIGTERM)
-        for process in self.running.values():
-            try:
-                process.wait(timeout=STOPPED_WITHIN_S)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        # The data are deleted anyway, and etcd would spend seconds on handing over its leadership.
+        for node in self.running:
+            self.kill(node)
         self.running.clear()
         shutil.rmtree(self.home, ignore_errors=True)

@@ -1,4 +1,4 @@
-"""ZooKeeper with its sample's settings, which sync every write. Debian's, unless given jars."""
+"""ZooKeeper with its sample's settings, which sync every write. From Maven Central."""
 
 import os
 import re
@@ -6,17 +6,11 @@ import socket
 import subprocess
 
 from .common import Processes, free_ports, until
+from .jars import class_path
 
-JAR = os.environ.get("ZOOKEEPER_JAR", "/usr/share/java/zookeeper.jar")
 # As its own start script sets.
 HEAP = "-Xmx1000m"
 QUIET = "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"
-LOGGING = """\
-log4j.rootLogger=WARN, console
-log4j.appender.console=org.apache.log4j.ConsoleAppender
-log4j.appender.console.layout=org.apache.log4j.PatternLayout
-log4j.appender.console.layout.ConversionPattern=%d %p %c: %m%n
-"""
 
 
 class ZooKeeper:
@@ -24,8 +18,8 @@ class ZooKeeper:
     # Its client renews sessions by itself, each on a connection of its own.
     workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch"}
 
-    def __init__(self, _programs, versus, jars=JAR):
-        self.jars = jars
+    def __init__(self, _programs, versus, jars=None):
+        self.jars = jars or os.environ.get("ZOOKEEPER_JAR") or class_path()
         self.versus = versus
         self.processes = Processes("zookeeper")
         self.home = self.processes.home
@@ -33,7 +27,6 @@ class ZooKeeper:
     def start(self, nodes, tight=False):
         """`tight`: followers wait for four fifths of a second, instead of ten, for a leader that is silent; one that is dead they notice at once."""
         self.processes.clear()
-        (self.home / "log4j.properties").write_text(LOGGING)
         ports = free_ports(3 * nodes)
         self.ports, peers, elections = ports[:nodes], ports[nodes : 2 * nodes], ports[2 * nodes :]
         everybody = "".join(f"server.{i + 1}=127.0.0.1:{peers[i]}:{elections[i]}\n" for i in range(nodes))
@@ -47,8 +40,7 @@ class ZooKeeper:
             settings += f"maxClientCnxns=0\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
             (self.home / f"n{i}.cfg").write_text(settings)
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            classes = f"{self.home.resolve()}:{self.jars}"
-            self.processes.begin(f"n{i}", ["java", HEAP, QUIET, "-cp", classes, main, str(self.home / f"n{i}.cfg")])
+            self.processes.begin(f"n{i}", ["java", HEAP, QUIET, "-cp", self.jars, main, str(self.home / f"n{i}.cfg")])
         self.pids = self.processes.pids()
         self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         until("ZooKeeper", lambda: all("Mode: " in asked(port) for port in self.ports))
@@ -66,12 +58,9 @@ class ZooKeeper:
     def command(self, workload):
         return [self.versus / "ringfence-versus", "zookeeper", workload, "--endpoints", self.endpoints]
 
-    def running_version(self) -> str:
-        return re.findall(r"version: ([\d.]+)", asked(self.ports[0]))[0]
-
     def version(self):
-        found = subprocess.run(["dpkg-query", "-W", "-f", "${Version}", "zookeeper"], capture_output=True, text=True).stdout
-        return re.split("[-+]", found)[0] or "of unknown version"
+        said = subprocess.run(["java", "-cp", self.jars, "org.apache.zookeeper.version.VersionInfoMain"], capture_output=True, text=True)
+        return next(iter(re.findall(r"version (\d+(?:\.\d+)+)", said.stdout)), "of unknown version")
 
 
 def asked(port):

@@ -12,6 +12,15 @@ from install import HERE, ROOT
 from workshop import Broken, Unavailable, Workshop, need, skip
 
 BENCHMARK = ROOT / "scripts/benchmark"
+# The other modules there are older than the linter.
+BENCHMARK_MODULES = [
+    "client_targets",
+    "compact",
+    "full_run",
+    "systems/as_zookeeper",
+    "systems/jars",
+    "turns",
+]
 
 
 def check_python() -> None:
@@ -24,7 +33,7 @@ def check_python() -> None:
         Workshop(linters, ROOT / "proto").do(commands, linters)
     files = [*HERE.glob("*.py"), install.examples() / "fenced.py"]
     files += BENCHMARK.glob("**/*java_client*.py")
-    files += [BENCHMARK / "systems/as_zookeeper.py"]
+    files += [BENCHMARK / f"{name}.py" for name in BENCHMARK_MODULES]
     for action in (["format", "--diff"], ["check"]):
         subprocess.run(
             [ruff, *action, "--no-cache", "--config", HERE / "ruff.toml", *files], check=True

@@ -1,0 +1,219 @@
+"""`scripts/bench --publish`: measures everything on the published page, in one run of 30 minutes.
+
+The run saves its results after each part. A part that fails is listed on the page, and `--resume`
+measures it again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import signal
+import subprocess
+import sys
+import time
+import traceback
+from argparse import Namespace
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from . import curves, java_client, results, same_client, turns
+from .measuring import disk_sync_ms
+from .systems import SYSTEMS
+from .systems.common import HOME
+
+Results = dict[str, Any]
+
+# The same-client comparisons have the targets, so they get the longer rounds.
+SAME_CLIENT_S, SAME_CLIENT_WARMUP_S = 3, 1
+OWN_CLIENTS_S, OWN_CLIENTS_WARMUP_S = 2, 0.5
+GROWTH_S, GROWTH_WARMUP_S = 2, 1
+# Each failover takes 10 s, and the table has eight rows.
+FAILOVERS = 3
+# Uncounted points with the usual load, which warm up ZooKeeper's JVMs before a curve.
+ZOOKEEPER_WARMUP_SIZES = {"clients": [64] * 3, "values": [256] * 3}
+# The longest part takes seven minutes. One that hangs is stopped, so that the others still run.
+PART_S_MAX = 15 * 60
+
+
+class Skipped(Exception):
+    """This machine can't measure the part."""
+
+
+def all_systems(given: Namespace) -> list[Any]:
+    classes: list[Any] = list(SYSTEMS.values())
+    return [system(given.programs, given.versus) for system in classes]
+
+
+def with_etcds_client(given: Namespace) -> Results:
+    cases = [case for case in same_client.CASES if not case.connections]
+    seconds = given.seconds or SAME_CLIENT_S
+    return {"same_client": same_client.measure(given, cases, seconds, SAME_CLIENT_WARMUP_S)}
+
+
+def with_java_client(given: Namespace) -> Results:
+    seconds = given.seconds or SAME_CLIENT_S
+    return {
+        "java_client": java_client.measure(given.programs, given.clients, given.rounds, seconds)
+    }
+
+
+def with_own_clients(given: Namespace) -> Results:
+    systems = all_systems(given)
+    cases = [case for case in given.cases if not case.connections]
+    seconds = given.seconds or OWN_CLIENTS_S
+    return {"workloads": turns.measure(systems, cases, given.rounds, seconds, OWN_CLIENTS_WARMUP_S)}
+
+
+def failover(system: str, flags: list[str], given: Namespace) -> Results:
+    if "--partition" in flags and os.geteuid() != 0:
+        raise Skipped("cutting off a leader needs root")
+    times = str(1 if given.quick else FAILOVERS)
+    command = ["scripts/failover", times]
+    if system != "ringfence":
+        command = [sys.executable, "-m", "benchmark.failover", str(given.versus)]
+        command += ["--peers", system, "--times", times]
+    environment = os.environ | {
+        "RINGFENCE_BINARIES": str(given.programs),
+        "RINGFENCED": str(given.programs / "ringfenced"),
+        # All systems keep their data on the same disk.
+        "TMPDIR": str(HOME.resolve()),
+    }
+    with subprocess.Popen(
+        [*command, "--json", *flags],
+        env=environment,
+        stdout=subprocess.PIPE,
+        text=True,
+        start_new_session=True,
+    ) as process:
+        try:
+            output = process.communicate()[0]
+        except BaseException:
+            os.killpg(process.pid, signal.SIGTERM)
+            raise
+    if process.returncode:
+        raise RuntimeError(f"the measurement exited with {process.returncode}")
+    lines = [json.loads(line) for line in output.splitlines()]
+    waits = [{key: ms for key, ms in line.items() if key.endswith("_ms")} for line in lines]
+    return {"failover": {f"{system}, {lines[0]['settings']}": waits}}
+
+
+def growth(name: str, given: Namespace) -> Results:
+    """Measures a curve's first and last point. A quick run ends one size earlier."""
+    curve = curves.CURVES[name]
+    ends = [curve.sizes[0], curve.sizes[-2 if given.quick else -1]]
+    timing = {"seconds": given.seconds or GROWTH_S, "warmup": GROWTH_WARMUP_S}
+    systems = {}
+    for system in curve.systems:
+        warmup = ZOOKEEPER_WARMUP_SIZES[name] if system == "zookeeper" and not given.quick else []
+        short = replace(curve, sizes=warmup + ends, others=timing | curve.others)
+        systems[system] = curves.points(short, system, given.programs, given.versus)[-2:]
+    about = {"title": curve.title, "axis": curve.axis, "workloads": curve.workloads}
+    return {"curves": {name: {**about, "systems": systems}}}
+
+
+PARTS: dict[str, Callable[[Namespace], Results]] = {
+    "same-client": with_etcds_client,
+    "java-client": with_java_client,
+    "own-clients": with_own_clients,
+    **{f"failover-{name}": partial(failover, name, []) for name in SYSTEMS},
+    **{
+        f"failover-{how}": partial(failover, "ringfence", [f"--{how}"])
+        for how in ("partition", "stop")
+    },
+    **{f"failover-tight-{name}": partial(failover, name, ["--tight"]) for name in SYSTEMS},
+    **{f"growth-{name}": partial(growth, name) for name in curves.CURVES if name != "work"},
+}
+
+
+def measure(given: Namespace) -> bool:
+    """Measures the parts into the file `given.json`. Returns whether all of them succeeded."""
+    found = resumed(given) if given.resume else begun(given)
+    run, succeeded = found["run"], True
+    if given.note is not None:
+        found["note"] = given.note
+    results.save(found, given.json)
+    signal.signal(signal.SIGALRM, time_out)
+    for name in given.parts or [name for name in PARTS if name in run["missing"]]:
+        print(f"==> {name}", file=sys.stderr)
+        start = time.monotonic()
+        signal.alarm(PART_S_MAX * max(1, (given.seconds or 0) * given.rounds // 6))
+        try:
+            measured = PARTS[name](given)
+            for section, figures in measured.items():
+                found[section] |= figures
+            problem = "; ".join(failures(measured))
+            succeeded &= not problem
+        except Skipped as why:
+            problem = f"skipped, because {why}"
+        except Exception as error:
+            traceback.print_exc()
+            problem, succeeded = f"failed: {error}", False
+        finally:
+            signal.alarm(0)
+        run["missing"].pop(name, None)
+        run["missing"] |= {name: problem} if problem else {}
+        run["took_s"][name] = round(time.monotonic() - start)
+        results.save(found, given.json)
+        print(f"==> {name}: {problem or 'ok'}, {run['took_s'][name]} s", file=sys.stderr)
+    return succeeded
+
+
+def time_out(*_: object) -> None:
+    # Not `TimeoutError`: the health checks catch every `OSError`.
+    raise RuntimeError("it took too long")
+
+
+def begun(given: Namespace) -> Results:
+    """Returns the results of a run that has measured nothing yet."""
+    versions = {system.name: system.version() for system in all_systems(given)}
+    return {section: {} for section in results.PARTS} | {
+        "machine": results.machine(disk_sync_ms()),
+        "versions": versions,
+        "settings": {
+            "rounds": given.rounds,
+            "seconds": given.seconds or OWN_CLIENTS_S,
+            "shipped": given.programs.name == "shipped",
+        },
+        "run": {
+            "server_sha256": hashlib.sha256(
+                (given.programs / "ringfenced").read_bytes()
+            ).hexdigest(),
+            "growth_s": given.seconds or GROWTH_S,
+            "quick": given.quick,
+            "missing": dict.fromkeys(PARTS, "not measured"),
+            "took_s": {},
+        },
+    }
+
+
+def resumed(given: Namespace) -> Results:
+    """Returns the saved run. Refuses one that had another server, peer, machine or settings."""
+
+    def identity(of: Results) -> Results:
+        machine = {
+            key: of["machine"][key] for key in ("processor", "cores", "memory_gib", "system")
+        }
+        run = {key: of["run"][key] for key in ("server_sha256", "quick")}
+        return {**machine, **run, **of["versions"], **of["settings"]}
+
+    saved: Results = results.read(given.json) if given.json.exists() else {}
+    if not saved.get("run"):
+        raise SystemExit(f"{given.json} holds no run of --publish to resume.")
+    before, now = identity(saved), identity(begun(given))
+    if changed := [f"{key} was {before[key]}" for key in before if before[key] != now[key]]:
+        raise SystemExit(f"{given.json} is another run: {', '.join(changed)}.")
+    return saved
+
+
+def failures(value: Any) -> Iterator[str]:
+    """Yields the first line of the error of each case without a result."""
+    if isinstance(value, dict):
+        if "failed" in value:
+            yield value["failed"].splitlines()[0]
+        value = list(value.values())
+    for one in value if isinstance(value, list) else []:
+        yield from failures(one)
