@@ -283,6 +283,15 @@ impl Txn {
             Op::Delete(_) | Op::Range(_) | Op::End(_) => false,
         })
     }
+
+    /// If the transaction only deletes one key, which may be a claim, returns that key. etcd's
+    /// clients release locks that way.
+    pub fn released_key(&self) -> Option<&Bytes> {
+        match (&self.then[..], &self.otherwise[..]) {
+            ([Op::Delete(Delete { span: Span::Key(key), release_claims: true, .. })], []) => Some(key),
+            _ => None,
+        }
+    }
 }
 
 /// A comparison. All comparisons in a transaction and in its nested transactions see the state as

@@ -8,14 +8,14 @@
 //!
 //! Skipping a notice is safe, because openraft doesn't count responses. It only checks the index
 //! that a response acknowledges. Linearizable reads on a follower aren't delayed, because the
-//! heartbeat that confirms the leader also carries the commit index. The notice for an attached
-//! session's write is never delayed, because a follower answers such a write only after applying
-//! it.
+//! heartbeat that confirms the leader also carries the commit index. A notice isn't delayed if a
+//! follower's client probably waits for it: see [`last_awaited`].
 
 use std::time::Duration;
 
 use futures::{Stream, StreamExt, stream::Fuse};
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
+use ringfence_core::{Command, Request};
 use ringfence_replica::MANY;
 use tokio::time::Instant;
 
@@ -56,8 +56,7 @@ struct CommitNotices<S> {
     /// The time at which the last notice was sent without entries, because none arrived during its
     /// delay.
     sent_alone_at: Option<Instant>,
-    /// The index of the last entry that contains a write from an attached session. That session's
-    /// client waits for the commit notice, so the notice isn't delayed.
+    /// The index of the last entry whose notice isn't delayed.
     awaited: Option<u64>,
 }
 
@@ -91,7 +90,7 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
             self.set_delay(delay_after(&request));
         }
         let committed = request.leader_commit.map(|id| id.index);
-        self.awaited = last_attached_write(&request).or(self.awaited).filter(|index| Some(*index) > committed);
+        self.awaited = last_awaited(&request).or(self.awaited).filter(|index| Some(*index) > committed);
         Some(request)
     }
 
@@ -104,9 +103,18 @@ impl<S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> CommitNotices<S
     }
 }
 
-fn last_attached_write(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+/// Finds the last entry whose commit a follower's client probably waits for. There are two kinds:
+///
+/// - A write of an attached session. A follower answers it only after applying it.
+/// - A release by one of etcd's clients, in a small entry. The lock's next owner may wait on a
+///   follower, and the leader's next entry waits for that owner.
+fn last_awaited(request: &AppendEntriesRequest<TypeConfig>) -> Option<u64> {
+    let releases = |request: &Request| matches!(&request.command, Command::Txn(txn) if txn.released_key().is_some());
     let last = request.entries.iter().rfind(|entry| match &entry.payload {
-        EntryPayload::Normal(proposal) => proposal.entry.requests.iter().any(|request| request.connection != 0),
+        EntryPayload::Normal(proposal) => {
+            let requests = &proposal.entry.requests;
+            requests.iter().any(|request| request.connection != 0 || (requests.len() < MANY && releases(request)))
+        }
         _ => false,
     });
     last.map(|entry| entry.log_id.index)
@@ -124,7 +132,7 @@ fn delay_after(request: &AppendEntriesRequest<TypeConfig>) -> Duration {
 #[cfg(all(test, not(madsim)))]
 mod tests {
     use futures::channel::mpsc;
-    use ringfence_core::{Command, Entry, Request};
+    use ringfence_core::{Delete, Entry, Op, Span, Txn};
 
     use super::*;
     use crate::types::{LeaderId, LogEntry, LogId, Payload, Proposal, Vote};
@@ -207,13 +215,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_notice_for_an_attached_write_is_sent_at_once() {
+    async fn the_notice_for_an_attached_write_or_a_release_is_sent_at_once() {
         let (openraft, requests) = openraft();
         let mut sent = with_commit_notices(requests);
-        let requests = vec![Request { connection: 7, ..Command::Compact { revision: 0 }.into() }];
-        let mut attached = request(0, &[1]);
-        attached.entries[0].payload = Payload::Normal(Proposal::new(&Entry { requests, ..Entry::default() }).unwrap());
-        for (entries, index, delay) in [(attached, 1, Duration::ZERO), (request(1, &[2]), 2, DELAY)] {
+        let other = Request::from(Command::Compact { revision: 0 });
+        let attached = Request { connection: 7, ..other.clone() };
+        let delete = Op::Delete(Delete { release_claims: true, ..Delete::new(Span::Key("lock/1".into())) });
+        let release = Request::from(Command::Txn(Txn { then: vec![delete], ..Txn::default() }));
+        let cases = [
+            (vec![attached], Duration::ZERO),
+            (vec![other.clone()], DELAY),
+            (vec![other, release.clone()], Duration::ZERO),
+            (vec![release; MANY], DELAY_AFTER_LARGE_BATCH),
+        ];
+        for ((requests, delay), index) in cases.into_iter().zip(1..) {
+            let mut entries = request(index - 1, &[index]);
+            entries.entries[0].payload =
+                Payload::Normal(Proposal::new(&Entry { requests, ..Entry::default() }).unwrap());
             let begun = Instant::now();
             openraft.unbounded_send(entries).unwrap();
             openraft.unbounded_send(request(index, &[])).unwrap();

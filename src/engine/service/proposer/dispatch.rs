@@ -71,7 +71,7 @@ pub(super) async fn submit(
     if requests.is_empty() {
         return Ok(Vec::new());
     }
-    let kind = Kind::of(&requests);
+    let kind = Kind::of(&requests, &inner.replica, inner.any_clock().is_some());
     let (answer, receiver) = tokio::sync::oneshot::channel();
     let group = Group { spans, ..Group::new(requests, origin, PATIENCE, answer) };
     for refused in inner.lanes.of(kind).queue.push(group) {
@@ -187,7 +187,7 @@ fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
         Kind::Lease => "lease",
-        Kind::Claim => "claim",
+        Kind::Release | Kind::Claim => "claim",
         Kind::Data => "data",
     });
     let mut batch = Vec::new();

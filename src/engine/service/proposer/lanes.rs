@@ -5,8 +5,13 @@
 //! their order, and users take turns. Writes in different lanes may overtake each other. That is
 //! safe, because a client sends a dependent write only after the earlier one is answered.
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_core::{Command, Op, Request, Txn};
+use ringfence_core::{
+    Command, Op, Request, Txn,
+    query::{self, ClaimByKey},
+};
+use ringfence_replica::Replica;
 
 use super::{group::Size, queue::Queue};
 
@@ -18,6 +23,8 @@ pub const RUNNERS_MAX: usize = 4;
 pub enum Kind {
     /// Commands that renew, attach or close a session.
     Lease,
+    /// Deletions of a claim's key, as etcd's clients send them. See [`Kind::of_deletion`].
+    Release,
     /// Commands that create, change or release a claim on a lock or election. They share a lane so
     /// that a release can't overtake the claim that it releases.
     Claim,
@@ -28,14 +35,14 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds.
-    pub const ALL: [Self; 3] = [Self::Lease, Self::Claim, Self::Data];
+    pub const ALL: [Self; 4] = [Self::Lease, Self::Release, Self::Claim, Self::Data];
 
     /// The kind of a group: the least urgent kind among its requests.
-    pub fn of(requests: &[Request]) -> Self {
-        requests.iter().map(|request| Self::of_command(&request.command)).max().unwrap_or(Self::Data)
+    pub fn of(requests: &[Request], replica: &Replica, leads: bool) -> Self {
+        requests.iter().map(|request| Self::of_command(&request.command, replica, leads)).max().unwrap_or(Self::Data)
     }
 
-    fn of_command(command: &Command) -> Self {
+    fn of_command(command: &Command, replica: &Replica, leads: bool) -> Self {
         match command {
             Command::RenewSessions { .. } | Command::AttachSession { .. } | Command::CloseSession { .. } => Self::Lease,
             Command::Claim(_)
@@ -46,8 +53,8 @@ impl Kind {
             // These transactions are really lock operations: etcd's clients use a transaction to
             // join a lock's queue, and Redis' clients use one to extend a lock's expiry.
             Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
-            Command::Txn(_)
-            | Command::Tree(_)
+            Command::Txn(txn) => txn.released_key().map_or(Self::Data, |key| Self::of_deletion(key, replica, leads)),
+            Command::Tree(_)
             | Command::ChangeAccess(_)
             | Command::AdvanceRevision { .. }
             | Command::Compact { .. }
@@ -57,13 +64,22 @@ impl Kind {
         }
     }
 
+    /// If others wait for the lock, the leader queues its release with the claims, so that a
+    /// hand-off takes one entry. A follower doesn't: it would hold the release back until the claim
+    /// is answered, while the leader waits for both. Uncontended locks are faster in two lanes.
+    fn of_deletion(key: &Bytes, replica: &Replica, leads: bool) -> Self {
+        let Ok(Some(claim)) = replica.read(&ClaimByKey { key: key.clone() }) else { return Self::Data };
+        let queue = query::Queue { name: claim.name, limit: 0 };
+        if leads && replica.read(&queue).is_ok_and(|queue| queue.waiting > 0) { Self::Claim } else { Self::Release }
+    }
+
     /// The size limit of this lane's queue on one member. The request limit lets more than ten
     /// thousand clients queue one write each; further clients must retry later. The byte limit
     /// keeps large values from filling the memory. It is lower for claims and renewals, which are
     /// small.
     pub(super) fn budget(self) -> Size {
         let bytes = match self {
-            Self::Lease | Self::Claim => 16 << 20,
+            Self::Lease | Self::Release | Self::Claim => 16 << 20,
             Self::Data => 64 << 20,
         };
         Size { requests: 16_384, bytes }
@@ -127,7 +143,7 @@ impl Lane {
 }
 
 /// The lanes of one proposer.
-pub struct Lanes([Lane; 3]);
+pub struct Lanes([Lane; 4]);
 
 impl Default for Lanes {
     fn default() -> Self {
@@ -138,9 +154,10 @@ impl Default for Lanes {
 impl Lanes {
     /// The lane of this kind.
     pub fn of(&self, kind: Kind) -> &Lane {
-        let [lease, claim, data] = &self.0;
+        let [lease, release, claim, data] = &self.0;
         match kind {
             Kind::Lease => lease,
+            Kind::Release => release,
             Kind::Claim => claim,
             Kind::Data => data,
         }
@@ -155,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_transaction_that_only_changes_expiry_times_overtakes_puts() {
-        let kind = |then| Kind::of_command(&Command::Txn(Txn { then, ..Txn::default() }));
+        let kind = |then| Kind::of_command(&Command::Txn(Txn { then, ..Txn::default() }), &Replica::new(), true);
         let (end, put) = (Op::End(SetEnd { key: "a".into(), after_ms: Some(1) }), Op::Put(Put::new("b", "")));
         let nested = |op: &Op| Op::Txn(Txn { then: vec![op.clone()], ..Txn::default() });
         assert_eq!([kind(vec![end.clone()]), kind(vec![nested(&end)])], [Kind::Claim; 2]);

@@ -25,6 +25,8 @@ mod group;
 mod history;
 mod inner;
 mod lanes;
+#[cfg(test)]
+mod lanes_tests;
 mod leader;
 mod queue;
 mod quota;

@@ -9,6 +9,7 @@ use ringfence_core::{
     Claim, Command, Entry, Mode, Op, OpenSession, Put, Refusal, Reply, Request, RequestId, SessionId, Txn,
     query::{Session, Stats},
 };
+use ringfence_replica::Replica;
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, yield_now},
@@ -351,8 +352,8 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
 fn a_group_waits_in_the_lane_of_its_least_urgent_request() {
     let renewal = Request::from(Command::RenewSessions { ids: vec![SessionId(1)] });
     let close = Request::from(Command::CloseSession { id: SessionId(1) });
-    assert_eq!(Kind::of(&[renewal.clone(), close]), Kind::Lease);
-    assert_eq!(Kind::of(&[renewal, put("a")]), Kind::Data);
+    assert_eq!(Kind::of(&[renewal.clone(), close], &Replica::new(), true), Kind::Lease);
+    assert_eq!(Kind::of(&[renewal, put("a")], &Replica::new(), true), Kind::Data);
 }
 
 #[tokio::test]

@@ -51,7 +51,7 @@ pub struct LongReads {
     by_pages: Budget,
 }
 
-/// What an answer needs from the memory budget.
+/// An answer's share of the memory budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Size {
     /// The size in bytes of an answer that is built in one piece.

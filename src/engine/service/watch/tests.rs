@@ -76,7 +76,7 @@ fn prefix(prefix: &str) -> Span {
     Span::Prefix(bytes(prefix))
 }
 
-/// What a watch has returned: the revision and key of each event, and how the watch ended.
+/// A watch's output: the revision and key of each event, and how the watch ended.
 #[derive(Default, Debug, PartialEq)]
 struct Received {
     events: Vec<(Revision, String)>,

@@ -123,7 +123,7 @@ struct Connection<'a> {
     counting: Option<BoxFuture<'a, Result<(), ServiceError>>>,
     /// The sequence number of the next write.
     sequence: u64,
-    /// What the request at the head of the queue is waiting for, if anything.
+    /// The pending wait of the request at the head of the queue, if any.
     wait: Option<BoxFuture<'a, Result<Waited, ServiceError>>>,
     /// The number of the newest request that arrived before this member's last catch-up with the
     /// cluster. Requests up to that number need no further catch-up.
