@@ -6,11 +6,10 @@
 //! drawn log-uniformly, so some seeds get one rare fault in an otherwise calm run, and others get a
 //! hundred overlapping faults. These two kinds of run find different bugs.
 
-use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_core::levels::LEVEL_NEWEST;
 use ringfence_probes::hooks::Happening;
 
-use super::{Family, Fault, Kept, Ms, Of, Profile, Schedule, Timed, When, Whom};
+use super::{Family, Fault, Ms, Of, Profile, Schedule, Timed, When, Whom, chance::Chance, intensity::Intensity};
 use crate::history::Machine;
 
 /// The default length of a simulated run, in seconds.
@@ -36,73 +35,6 @@ pub(super) const HAPPENINGS: &[Happening] = &[
     Happening::Led,
     Happening::WriteForwarded,
 ];
-
-/// A seeded random generator.
-pub(super) struct Chance(SmallRng);
-
-impl Chance {
-    /// Creates a generator from a seed and a purpose. Generators for different purposes are
-    /// independent.
-    pub(super) fn new(seed: u64, purpose: &str) -> Self {
-        Self(SmallRng::seed_from_u64(xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), seed)))
-    }
-
-    /// Returns true with this probability, in percent.
-    pub(super) fn percent(&mut self, of_hundred: u32) -> bool {
-        self.0.random_range(0..100) < of_hundred
-    }
-
-    /// Draws a number between the bounds, such that each range from `n` to `2n` is equally likely.
-    /// Uses only integers, so that the result is the same on every platform.
-    pub(super) fn log_uniform(&mut self, least: u64, most: u64) -> u64 {
-        let least = least.max(1);
-        let octaves = (most.max(least) / least).ilog2();
-        let low = least << self.0.random_range(0..=octaves);
-        self.0.random_range(low..=(2 * low - 1).min(most.max(low)))
-    }
-
-    /// Draws uniformly between the bounds, both included.
-    pub(super) fn between(&mut self, least: u64, most: u64) -> u64 {
-        self.0.random_range(least..=most)
-    }
-
-    fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
-        (!of.is_empty()).then(|| of.get(self.0.random_range(0..of.len())).copied()).flatten()
-    }
-
-    /// Shuffles a list.
-    pub(super) fn shuffled<T>(&mut self, mut list: Vec<T>) -> Vec<T> {
-        for place in (1..list.len()).rev() {
-            list.swap(place, self.0.random_range(0..=place));
-        }
-        list
-    }
-
-    fn kept(&mut self) -> Kept {
-        match self.0.random_range(0..10) {
-            0..5 => Kept::Nothing,
-            5..8 => Kept::Writes(self.0.random_range(1..8)),
-            _ => Kept::All,
-        }
-    }
-
-    fn of(&mut self) -> Of {
-        self.pick(&[Of::Raft, Of::Raft, Of::Calls, Of::Both]).unwrap_or(Of::Raft)
-    }
-}
-
-/// The intensity of one family's faults.
-struct Intensity {
-    chance: Chance,
-    servers: u8,
-    clients: u8,
-    /// The typical duration of a fault.
-    hold_ms: u64,
-    /// The number of messages affected, per thousand.
-    permille: u64,
-    /// The enabled kinds.
-    kinds: Vec<&'static str>,
-}
 
 impl Schedule {
     /// Returns a schedule for three servers and five clients, without faults.
@@ -189,16 +121,15 @@ impl Schedule {
     /// processes. The faults often last longer than a session's TTL.
     fn fleet(&mut self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "fleet");
-        self.clients = chance.0.random_range(3..=5);
+        self.clients = chance.within(3..=5);
         let mut at = QUIET_MS;
         loop {
             at += chance.log_uniform(1000, 12_000);
             if at >= self.millis() {
                 return;
             }
-            let (client, ms) =
-                (chance.0.random_range(1..=u32::from(self.clients)), Ms(chance.log_uniform(500, 12_000)));
-            let fault = match chance.0.random_range(0..3) {
+            let (client, ms) = (chance.within(1..=u32::from(self.clients)), Ms(chance.log_uniform(500, 12_000)));
+            let fault = match chance.within(0..3) {
                 0 => Fault::Frozen { client, ms },
                 1 => Fault::Off { client, down_ms: ms },
                 _ => Fault::Stranded { client, ms },
@@ -280,8 +211,8 @@ impl Schedule {
             faults.push((When::At(0), Fault::Clock { node: *node, ppm }));
         }
         // Some clocks change their rate during the run.
-        for _ in 0..chance.0.random_range(0..6) {
-            let at = chance.0.random_range(0..self.millis().max(1));
+        for _ in 0..chance.within(0..6) {
+            let at = chance.within(0..self.millis().max(1));
             if let Some(node) = chance.pick(&nodes) {
                 faults.push((When::At(at), Fault::Clock { node, ppm: rate(&mut chance) }));
             }
@@ -305,7 +236,7 @@ impl Schedule {
             let delay_ms = if chance.percent(70) { 0 } else { chance.log_uniform(1, 500) };
             let down_ms = Ms(chance.log_uniform(50, 8000));
             let whom = if chance.percent(75) { Whom::There } else { Whom::Leader };
-            let fault = match chance.0.random_range(0..12) {
+            let fault = match chance.within(0..12) {
                 0..3 if self.profile == Profile::LostDisk => Fault::EmptyDisk { whom, down_ms },
                 0..5 => Fault::Kill { whom, kept: chance.kept(), down_ms },
                 5 => Fault::Blackout { kept: chance.kept(), down_ms },
@@ -315,7 +246,7 @@ impl Schedule {
                     to: chance.pick(&[Whom::Follower(1), Whom::Follower(2), Whom::There]).unwrap_or(Whom::There),
                 },
                 9 => Fault::Mute { whom, ms: down_ms },
-                _ => Fault::Alone { whom, clients: some_clients(&mut chance, self.clients), ms: down_ms },
+                _ => Fault::Alone { whom, clients: chance.clients(self.clients), ms: down_ms },
             };
             faults.push((When::On { happening, nth, delay_ms }, fault));
         }
@@ -330,13 +261,13 @@ impl Schedule {
         if chance.percent(60) || self.profile == Profile::Moments {
             return;
         }
-        self.level = chance.0.random_range(1..LEVEL_NEWEST);
+        self.level = chance.within(1..LEVEL_NEWEST);
         if matches!(self.profile, Profile::ZooKeeper | Profile::Redis) {
             // Upgrade at once, since the servers may be too old for ZooKeeper's and Redis'
             // protocols.
             faults.push((When::At(QUIET_MS), Fault::Rolling { down_ms: Ms(200), gap_ms: Ms(500) }));
         } else if chance.percent(85) {
-            let at = chance.0.random_range(QUIET_MS..self.millis().max(QUIET_MS + 1));
+            let at = chance.within(QUIET_MS..self.millis().max(QUIET_MS + 1));
             let (down_ms, gap_ms) = (Ms(chance.log_uniform(50, 2000)), Ms(chance.log_uniform(50, 8000)));
             faults.push((When::At(at), Fault::Rolling { down_ms, gap_ms }));
         }
@@ -372,151 +303,12 @@ impl Schedule {
             let when = When::On { happening, nth: chance.log_uniform(1, most), delay_ms: chance.log_uniform(1, 8) - 1 };
             let (whom, ms) =
                 (if chance.percent(50) { Whom::There } else { Whom::Leader }, Ms(chance.log_uniform(5, 100)));
-            let fault = match chance.0.random_range(0..4) {
+            let fault = match chance.within(0..4) {
                 0 | 1 => Fault::Broken { whom, permille: 1000, ms },
                 2 => Fault::Torn { whom, permille: 1000, ms },
                 _ => Fault::Stalled { whom, permille: 1000, by_ms: Ms(chance.log_uniform(50, 8000)), ms },
             };
             faults.push((when, fault));
         }
-    }
-}
-
-fn some_clients(chance: &mut Chance, clients: u8) -> Vec<u32> {
-    (1..=u32::from(clients)).filter(|_| chance.percent(30)).collect()
-}
-
-impl Intensity {
-    /// Draws a fault's duration.
-    fn hold(&mut self) -> Ms {
-        Ms(self.chance.log_uniform((self.hold_ms / 8).max(20), self.hold_ms * 2))
-    }
-
-    /// Draws a time much shorter than a fault's duration.
-    fn short(&mut self) -> Ms {
-        Ms(self.chance.log_uniform(5, (self.hold_ms / 4).clamp(10, 1000)))
-    }
-
-    fn whom(&mut self) -> Whom {
-        match self.chance.0.random_range(0..10) {
-            0..4 => Whom::Leader,
-            4..6 => Whom::Follower(self.chance.0.random_range(1..self.servers.max(2))),
-            _ => Whom::Server(self.chance.0.random_range(1..=u64::from(self.servers))),
-        }
-    }
-
-    fn client(&mut self) -> u32 {
-        self.chance.0.random_range(1..=u32::from(self.clients))
-    }
-
-    fn clients(&mut self) -> Vec<u32> {
-        some_clients(&mut self.chance, self.clients)
-    }
-
-    fn ids(&mut self) -> Vec<u64> {
-        self.chance.shuffled((1..=u64::from(self.servers)).collect())
-    }
-
-    fn per_thousand(&mut self) -> u32 {
-        let permille = self.chance.log_uniform((self.permille / 4).max(1), self.permille * 2);
-        u32::try_from(permille).unwrap_or(1000).min(1000)
-    }
-
-    /// Draws a fault of an enabled kind.
-    fn fault(&mut self) -> Option<Fault> {
-        let kind = self.chance.pick(&self.kinds)?;
-        let fault = self.network(kind).or_else(|| self.messages(kind)).or_else(|| self.connections(kind));
-        fault.or_else(|| self.process(kind)).or_else(|| self.rest(kind))
-    }
-
-    fn network(&mut self, kind: &str) -> Option<Fault> {
-        Some(match kind {
-            "alone" => Fault::Alone { whom: self.whom(), clients: self.clients(), ms: self.hold() },
-            "deaf" => Fault::Deaf { whom: self.whom(), ms: self.hold() },
-            "mute" => Fault::Mute { whom: self.whom(), ms: self.hold() },
-            "split" => {
-                let mut side: Vec<Whom> = self.ids().into_iter().map(Whom::Server).collect();
-                side.truncate(self.chance.0.random_range(1..usize::from(self.servers).max(2)));
-                if self.chance.percent(50) {
-                    side[0] = Whom::Leader;
-                }
-                Fault::Split { side, clients: self.clients(), ms: self.hold() }
-            }
-            "bridge" => Fault::Bridge { middle: self.whom(), ms: self.hold() },
-            "flap" => Fault::Flap { whom: self.whom(), up_ms: self.short(), down_ms: self.short(), ms: self.hold() },
-            "slow" => Fault::Slow { whom: self.whom(), by_ms: self.short(), ms: self.hold() },
-            "swizzle" => {
-                let mut cut = self.ids();
-                cut.truncate(self.chance.0.random_range(1..=usize::from(self.servers)));
-                let mend = self.chance.shuffled(cut.clone());
-                Fault::Swizzle { cut, mend, step_ms: self.short(), ms: self.short() }
-            }
-            "stranded" => Fault::Stranded { client: self.client(), ms: self.hold() },
-            _ => return None,
-        })
-    }
-
-    fn messages(&mut self, kind: &str) -> Option<Fault> {
-        let of = self.chance.of();
-        let (permille, by_ms, ms) = (self.per_thousand(), self.short(), self.hold());
-        Some(match kind {
-            "late" => Fault::Late { of, permille, by_ms, ms },
-            "shuffled" => Fault::Shuffled { of, by_ms: Ms(by_ms.0.min(100)), ms },
-            "twice" => Fault::Twice { of, permille, by_ms, ms },
-            "lost" => Fault::Lost { of, permille, ms },
-            "unanswered" => Fault::Unanswered { of, permille, ms },
-            "hanging" => Fault::Hanging { of, permille, ms },
-            _ => return None,
-        })
-    }
-
-    fn connections(&mut self, kind: &str) -> Option<Fault> {
-        let (whom, permille, ms) = (self.whom(), self.per_thousand(), self.hold());
-        Some(match kind {
-            "broken" => Fault::Broken { whom, permille, ms },
-            "torn" => Fault::Torn { whom, permille, ms },
-            "stalled" => Fault::Stalled { whom, permille, by_ms: self.hold(), ms },
-            _ => return None,
-        })
-    }
-
-    fn process(&mut self, kind: &str) -> Option<Fault> {
-        let kept = self.chance.kept();
-        Some(match kind {
-            "kill" => Fault::Kill { whom: self.whom(), kept, down_ms: self.hold() },
-            "stop" => Fault::Stop { whom: self.whom(), down_ms: self.hold() },
-            "pause" => Fault::Pause { whom: self.whom(), ms: self.hold() },
-            "frozen" => Fault::Frozen { client: self.client(), ms: self.hold() },
-            "off" => Fault::Off { client: self.client(), down_ms: self.hold() },
-            "storm" => {
-                let times = self.chance.0.random_range(2..8);
-                Fault::Storm { whom: self.whom(), times, kept, up_ms: self.short(), down_ms: self.short() }
-            }
-            "blackout" => Fault::Blackout { kept, down_ms: self.hold() },
-            "rolling" => Fault::Rolling { down_ms: self.short(), gap_ms: self.hold() },
-            "lost-disk" => Fault::LostDisk { whom: self.whom(), down_ms: self.hold() },
-            "empty-disk" => Fault::EmptyDisk { whom: self.whom(), down_ms: self.hold() },
-            _ => return None,
-        })
-    }
-
-    fn rest(&mut self, kind: &str) -> Option<Fault> {
-        Some(match kind {
-            "slow-sync" => Fault::SlowSync { whom: self.whom(), by_ms: self.short(), ms: self.hold() },
-            "slow-apply" => Fault::SlowApply { whom: self.whom(), by_ms: self.short(), ms: self.hold() },
-            "failing-sync" => Fault::FailingSync { whom: self.whom(), ms: self.hold() },
-            "full-disk" => Fault::FullDisk { whom: self.whom(), ms: self.hold() },
-            "rot" => {
-                let back = self.chance.log_uniform(1, 200) - 1;
-                Fault::Rot { whom: self.whom(), back, down_ms: self.hold(), ms: self.hold() }
-            }
-            "grow" => Fault::Grow { learns_ms: self.hold() },
-            "add" => Fault::Add {},
-            "promote" => Fault::Promote {},
-            "remove" => Fault::Remove { whom: self.whom() },
-            "replace" => Fault::Replace { whom: self.whom() },
-            "transfer" => Fault::Transfer { to: Whom::Follower(self.chance.0.random_range(1..self.servers.max(2))) },
-            _ => return None,
-        })
     }
 }

@@ -9,8 +9,8 @@ use std::{
 
 use super::{
     Fault, Happening, Kept, Ms, Schedule, Timed, When, Whom,
+    chance::Chance,
     damage::Damage,
-    draw::Chance,
     injection::Injection,
     links::{Link, around, between, cut_by},
     target::{Record, Target},

@@ -1,6 +1,6 @@
 //! Draws the faults of the family [`Family::Mishaps`].
 
-use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, draw::Chance};
+use super::{Family, Fault, Kept, Ms, Profile, Schedule, When, Whom, chance::Chance};
 
 /// No mishap happens before this time, so that a new cluster has time to get its instance id.
 const FIRST_MS: u64 = 3_000;

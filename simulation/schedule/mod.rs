@@ -2,7 +2,8 @@
 //! A schedule can be printed, parsed, replayed and shrunk.
 //!
 //! - [`faults`]: the kinds of faults.
-//! - [`draw`]: generates a schedule from a seed.
+//! - [`draw`]: generates a schedule from a seed, with the random generator in `chance`.
+//! - `intensity`: draws the parameters of a single fault.
 //! - `moments`: faults that are timed to hit rare situations, which special workers provoke.
 //! - `mishaps`: damaged and rolled-back disks, second clusters, and misapplied entries.
 //! - [`profiles`]: presets that choose which faults and workloads a seed emphasizes.
@@ -18,12 +19,14 @@
 //! Each fault includes its duration and ends by itself, so a schedule stays valid if any fault is
 //! removed.
 
+mod chance;
 pub mod damage;
 pub mod draw;
 pub mod faults;
 pub mod fields;
 pub mod inject;
 mod injection;
+mod intensity;
 pub mod links;
 mod mishaps;
 mod moments;

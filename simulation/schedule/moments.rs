@@ -1,7 +1,7 @@
 //! Draws faults that are timed to hit rare situations, called *moments*. Randomly timed faults
 //! would almost always miss these situations.
 
-use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, draw::Chance};
+use super::{Fault, Happening, Kept, Ms, Of, Profile, Schedule, When, Whom, chance::Chance};
 
 type Draw<T> = fn(&mut Chance, &Schedule) -> T;
 
