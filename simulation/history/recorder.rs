@@ -90,7 +90,7 @@ impl Recorder {
         let owns = is_owner();
         if owns {
             let belief = Belief { client, lock: lock.to_owned(), mode, token, at };
-            self.write(|book| book.history.beliefs.push(belief));
+            self.add(|history| history.beliefs.push(belief));
         }
         owns
     }
@@ -104,31 +104,31 @@ impl Recorder {
             Watch { client, start, prefix, from, snapshot, wants: Wants::All, told: Vec::new(), to_the_end: false };
         // The index stays invalid if the history is already finished, so that updates do nothing.
         let mut place = usize::MAX;
-        self.write(|book| {
-            place = book.history.watches.len();
-            book.history.watches.push(watch);
+        self.add(|history| {
+            place = history.watches.len();
+            history.watches.push(watch);
         });
         OpenWatch { recorder: self.clone(), place }
     }
 
     /// Records the leader that an observer of an election saw.
     pub fn observed(&self, observed: Observed) {
-        self.write(|book| book.history.observed.push(observed));
+        self.add(|history| history.observed.push(observed));
     }
 
     /// Records an observation made by a process that uses a pattern.
     pub fn pattern(&self, client: ClientId, process: u64, note: Note) {
         let noted = Noted { at: self.now(), client, process, note };
-        self.write(|book| book.history.patterns.push(noted));
+        self.add(|history| history.patterns.push(noted));
     }
 
     /// Records a ZooKeeper client's new connection, and returns its index.
     #[must_use]
     pub fn zookeeper_connection(&self, connection: zookeeper::Connection) -> usize {
         let mut index = usize::MAX;
-        self.write(|book| {
-            index = book.history.zookeeper.len();
-            book.history.zookeeper.push(connection);
+        self.add(|history| {
+            index = history.zookeeper.len();
+            history.zookeeper.push(connection);
         });
         index
     }
@@ -141,8 +141,8 @@ impl Recorder {
     /// Calls `note` with the connection that has this index, and with the current time.
     pub fn zookeeper_note(&self, index: usize, note: impl FnOnce(&mut zookeeper::Connection, Time)) {
         let at = self.now();
-        self.write(|book| {
-            if let Some(connection) = book.history.zookeeper.get_mut(index) {
+        self.add(|history| {
+            if let Some(connection) = history.zookeeper.get_mut(index) {
                 note(connection, at);
             }
         });
@@ -151,27 +151,27 @@ impl Recorder {
     /// Records an acknowledged renewal.
     pub fn renewed(&self, session: u64, ttl_ms: u64, sent: Time) {
         let renewed = Renewed { session, ttl_ms, sent, acknowledged: self.now() };
-        self.write(|book| book.history.renewals.push(renewed));
+        self.add(|history| history.renewals.push(renewed));
     }
 
     /// Records an injected fault. `effective` is true if the fault changed something.
     pub fn fault(&self, kind: &'static str, what: impl Into<String>, effective: bool) {
         let fault = Fault { at: self.now(), kind, what: what.into(), effective };
-        self.write(|book| book.history.faults.push(fault));
+        self.add(|history| history.faults.push(fault));
     }
 
     /// Records the new condition of a machine or a link.
     pub fn condition(&self, now: Condition) {
         let changed = Changed { at: self.now(), now };
-        self.write(|book| book.history.conditions.push(changed));
+        self.add(|history| history.conditions.push(changed));
     }
 
     /// Records the delay and loss of messages between servers from now on.
     pub fn weather(&self, late: Duration, lossy: bool) {
         let late = Time::try_from(late.as_nanos()).unwrap_or(Time::MAX);
         let now = Weather { at: self.now(), late, lossy };
-        self.write(|book| {
-            let weather = &mut book.history.weather;
+        self.add(|history| {
+            let weather = &mut history.weather;
             if weather.last().is_none_or(|last| (last.late, last.lossy) != (late, lossy)) {
                 weather.push(now);
             }
@@ -180,24 +180,23 @@ impl Recorder {
 
     /// Records that a request used these parts of the public API.
     pub fn used(&self, parts: BTreeSet<u16>) {
-        self.write(|book| book.history.used.extend(parts));
+        self.add(|history| history.used.extend(parts));
     }
 
     /// Records the result of an operation that had to succeed.
     pub fn liveness(&self, liveness: Liveness) {
-        self.write(|book| book.history.liveness.push(liveness));
+        self.add(|history| history.liveness.push(liveness));
     }
 
     /// Records the final keyspace.
     pub fn last(&self, seen: Vec<Seen>, revision: u64) {
-        self.write(|book| (book.history.last, book.history.last_revision) = (seen, revision));
+        self.add(|history| (history.last, history.last_revision) = (seen, revision));
     }
 
     /// Records a clock's drift from true time, in parts per million, and whether that drift is
     /// within the allowed maximum. The history keeps the greatest drift reported.
     pub fn drift(&self, ppm: u64, within_allowance: bool) {
-        self.write(|book| {
-            let history = &mut book.history;
+        self.add(|history| {
             history.drift_ppm_max = history.drift_ppm_max.max(ppm);
             history.clocks_within_allowance &= within_allowance;
         });
@@ -205,25 +204,25 @@ impl Recorder {
 
     /// Records that a replica applied an entry or installed a snapshot.
     pub fn applied(&self, applied: Applied) {
-        self.write(|book| book.history.applied.push(applied));
+        self.add(|history| history.applied.push(applied));
     }
 
     /// Records a server's report of its own state.
     pub fn account(&self, account: Account) {
-        self.write(|book| book.history.accounts.push(account));
+        self.add(|history| history.accounts.push(account));
     }
 
     /// Records that two replicas have different states after the same entry.
     pub fn difference(&self, index: u64, (server, other): (Server, Server), what: Vec<String>) {
         let difference = Difference { at: self.now(), index, server, other, what };
-        self.write(|book| book.history.differences.push(difference));
+        self.add(|history| history.differences.push(difference));
     }
 
     /// Records that a server exited although nobody asked it to. `excused` is true if its disk had
     /// failed.
     pub fn failed(&self, server: Server, why: String, excused: bool) {
         let failure = Failure { at: self.now(), server, why, excused };
-        self.write(|book| book.history.failures.push(failure));
+        self.add(|history| history.failures.push(failure));
     }
 
     /// Returns true if no replica has reported this entry's effects yet.
@@ -235,13 +234,13 @@ impl Recorder {
     /// Records the feature level of a starting server.
     pub fn level(&self, server: Server, level: u32) {
         let at = self.now();
-        self.write(|book| book.history.levels.push(Level { at, server, level }));
+        self.add(|history| history.levels.push(Level { at, server, level }));
     }
 
     /// Records the voters that are in effect starting at the entry `index`. There is one group of
     /// voters, or two groups during a membership change.
     pub fn voters(&self, index: u64, groups: Vec<Vec<Server>>) {
-        self.write(|book| book.history.voters.push(Voters { index, groups }));
+        self.add(|history| history.voters.push(Voters { index, groups }));
     }
 
     /// Records an entry's effects, as reported by the first replica that applied it, and ignores
@@ -259,25 +258,25 @@ impl Recorder {
     /// Records that the entry `index` had been applied by the time `at`, as inferred from
     /// observations outside the servers.
     pub fn known(&self, index: u64, at: Time) {
-        self.write(|book| book.history.known.push((index, at)));
+        self.add(|history| history.known.push((index, at)));
     }
 
     /// Records that a server begins to lead. This can happen twice in one term, if the server loses
     /// its majority and regains it.
     pub fn begins_to_lead(&self, server: Server, term: u64) {
         let now = self.now();
-        self.write(|book| book.history.leaders.push(Led { server, term, from: now, until: now }));
+        self.add(|history| history.leaders.push(Led { server, term, from: now, until: now }));
     }
 
     /// Records that a server is still the leader, by extending its current leadership record to the
     /// present.
     pub fn leads(&self, server: Server, term: u64) {
         let now = self.now();
-        self.write(|book| {
-            let led = book.history.leaders.iter_mut().rev().find(|led| led.server == server && led.term == term);
+        self.add(|history| {
+            let led = history.leaders.iter_mut().rev().find(|led| led.server == server && led.term == term);
             match led {
                 Some(led) => led.until = now,
-                None => book.history.leaders.push(Led { server, term, from: now, until: now }),
+                None => history.leaders.push(Led { server, term, from: now, until: now }),
             }
         });
     }
@@ -285,17 +284,17 @@ impl Recorder {
     /// Records a vote that a server is about to send.
     pub fn voted(&self, server: Server, term: u64) {
         let voted = Voted { server, term, at: self.now() };
-        self.write(|book| book.history.votes.push(voted));
+        self.add(|history| history.votes.push(voted));
     }
 
     /// Records that a server has lost its disk.
     pub fn lost_disk(&self, server: Server) {
         let lost = (server, self.now());
-        self.write(|book| book.history.lost_disks.push(lost));
+        self.add(|history| history.lost_disks.push(lost));
     }
 
     pub fn log(&self, log: Log) {
-        self.write(|book| book.history.logs.push(log));
+        self.add(|history| history.logs.push(log));
     }
 
     /// Records a server's condition now, if it has changed.
@@ -342,18 +341,14 @@ impl Recorder {
 
     /// Adds to the history, unless it is finished.
     pub(crate) fn add(&self, add: impl FnOnce(&mut History)) {
-        self.write(|book| add(&mut book.history));
+        let mut book = self.book();
+        if !book.closed {
+            add(&mut book.history);
+        }
     }
 
     fn book(&self) -> MutexGuard<'_, Book> {
         self.inner.book.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn write(&self, write: impl FnOnce(&mut Book)) {
-        let mut book = self.book();
-        if !book.closed {
-            write(&mut book);
-        }
     }
 }
 
@@ -405,7 +400,7 @@ impl OpenCall {
     fn close(&mut self, ended: Ended) {
         if let Some((client, start, action)) = self.call.take() {
             let call = Call { client, start, end: self.recorder.now(), action, ended };
-            self.recorder.write(|book| book.history.calls.push(call));
+            self.recorder.add(|history| history.calls.push(call));
         }
     }
 }
@@ -444,8 +439,8 @@ impl OpenWatch {
 
     fn with(&self, change: impl FnOnce(&mut Watch)) {
         let place = self.place;
-        self.recorder.write(|book| {
-            if let Some(watch) = book.history.watches.get_mut(place) {
+        self.recorder.add(|history| {
+            if let Some(watch) = history.watches.get_mut(place) {
                 change(watch);
             }
         });
