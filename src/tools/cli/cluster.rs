@@ -1,7 +1,7 @@
 //! `ringfence cluster`, with the subcommands `status`, `members`, `add`, `promote`, `remove` and
 //! `transfer-leader`.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
 
@@ -9,7 +9,7 @@ use crate::args::cluster::ClusterCommand;
 use crate::cluster_status::{reachable, was_removed};
 use crate::context::{Context, Done};
 use crate::exit;
-use crate::output::{Object, Table, aligned, duration, escape, size, wall_time};
+use crate::output::{Object, Table, aligned, duration, escape, ms, size, wall_time};
 
 /// How long before its expiry a certificate should be renewed: two weeks.
 const CERTIFICATE_NEAR_MS: u64 = 14 * 24 * 3600 * 1000;
@@ -129,7 +129,7 @@ fn member_object(member: &MemberStatus) -> Object {
         .field("waits_for", member.waits_for.clone())
         .field("version", member.version.as_str())
         .field("commit", member.commit.clone())
-        .field("uptime_ms", u64::try_from(member.uptime.as_millis()).unwrap_or(u64::MAX))
+        .field("uptime_ms", ms(member.uptime))
         .field("state_hash", format!("{:016x}", member.state_hash))
         .field("level", member.level)
         .field("cluster_level", member.cluster_level)
@@ -202,7 +202,7 @@ fn status_lines(status: &ClusterStatus) -> String {
             member.member.id
         ));
     }
-    let now_wall_ms = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let now_wall_ms = UNIX_EPOCH.elapsed().map_or(0, ms);
     status.members.iter().for_each(|member| lines.push_str(&certificate_lines(member, now_wall_ms)));
     for member in &status.members {
         for bounded in &member.bounded {

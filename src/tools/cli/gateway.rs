@@ -13,7 +13,7 @@ use crate::args::gateway::{GatewayArgs, GatewayCommand, Keys, RouteCommand, Rout
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::output::{Object, Table, escape};
+use crate::output::{Object, Table, escape, ms};
 use crate::signals::{Signals, exit_code};
 
 /// Maximum size of a route file. It is well above the limit for a stored route, so that an
@@ -105,7 +105,6 @@ async fn bind(option: &str, address: &str) -> Result<(TcpListener, String), Fail
 }
 
 fn record(options: RouteOptions) -> RouteRecord {
-    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     let mut route = RouteRecord::from(Route {
         path: options.path.unwrap_or_default(),
         host: options.host,

@@ -14,7 +14,7 @@ use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::hold::{self, Held};
-use crate::output::{Object, Table, aligned, duration, escape, session_hex, wall_time};
+use crate::output::{Object, Table, aligned, duration, escape, ms, session_hex, wall_time};
 use crate::owner::program;
 use crate::shapes;
 use crate::signals::Signals;
@@ -96,7 +96,7 @@ async fn keep_lock(context: &Context, request: &Request<'_>, keep: KeepArgs) -> 
 
 fn announce(context: &Context, request: &Request<'_>, held: &Held, keep: KeepArgs) -> Result<(), Failure> {
     let claims = held.guard().claims();
-    let ttl_ms = u64::try_from(request.lease.ttl.as_millis()).unwrap_or(u64::MAX);
+    let ttl_ms = ms(request.lease.ttl);
     if context.output.is_json() {
         return claims.iter().try_for_each(|claim| {
             let object = shapes::claim_fields(Object::new().field("event", "acquired"), claim);

@@ -219,6 +219,11 @@ pub fn session_or_dash(id: u64) -> String {
     if id == 0 { "-".to_owned() } else { session_hex(id) }
 }
 
+/// Converts a duration to whole milliseconds, saturating at `u64::MAX`.
+pub fn ms(duration: std::time::Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Formats milliseconds since 1970 as `2026-01-31T12:00:00Z`, or `-` for 0.
 pub fn wall_time(ms: u64) -> String {
     if ms == 0 {

@@ -1,14 +1,12 @@
 //! `ringfence session`: lists, shows and closes sessions.
 
-use std::time::Duration;
-
 use ringfence_client::{SessionDescription, SessionInfo};
 
 use crate::args::ReadArgs;
 use crate::args::session::SessionCommand;
 use crate::context::{Context, Done};
 use crate::exit;
-use crate::output::{Object, Table, duration, escape, session_hex, wall_time};
+use crate::output::{Object, Table, duration, escape, ms, session_hex, wall_time};
 
 /// The number of sessions per request. A member never returns more than this in one response.
 const PAGE: u32 = 1000;
@@ -29,10 +27,6 @@ pub async fn run(context: &Context, command: SessionCommand) -> Done {
             Ok(exit::DONE)
         }
     }
-}
-
-fn ms(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn info_object(info: &SessionInfo) -> Object {
