@@ -33,7 +33,7 @@ const BEFORE: Duration = Duration::from_secs(3600);
 /// A CA's lifetime in days. The CA outlives the certificates that it signs.
 const CA_DAYS: u32 = 3650;
 
-/// What a certificate is for.
+/// The purpose of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Use {
     /// For a node, which acts as a server and also connects to other nodes as a client.

@@ -60,7 +60,7 @@ pub enum ClusterError {
     Settings {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The reason why the file can't be read.
         message: String,
     },
     /// The existing cluster has a different number of nodes than was requested.

@@ -76,7 +76,7 @@ pub fn entries(told: &ByRevision, calls: &[Call]) -> BTreeMap<u64, Entry> {
     [(BLANK, blank)].into_iter().chain(entries).collect()
 }
 
-/// What the clients' calls reveal about why sessions and claims ended.
+/// Evidence from the clients' calls about why sessions and claims ended.
 struct CallEvidence {
     /// Sessions that a client may have closed, each with the start time of the closing call.
     closed: BTreeMap<u64, Time>,

@@ -55,7 +55,7 @@ impl Before {
     }
 }
 
-/// What a server finds when it starts on an image.
+/// The state in which a starting server finds an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Found {
     /// An empty directory, as on a first start.

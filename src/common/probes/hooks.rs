@@ -19,7 +19,7 @@ pub struct Message {
     pub to: u64,
 }
 
-/// What the simulated network does with a message.
+/// The outcome of sending a message over the simulated network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fate {
     #[default]
@@ -36,7 +36,7 @@ pub enum Fate {
     Hang,
 }
 
-/// What the simulated network does with a TCP segment.
+/// The outcome of sending a TCP segment over the simulated network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transit {
     /// The segment arrives after this delay, and after all earlier segments.

@@ -1,4 +1,4 @@
-//! What a failed handshake means, and what to do about it.
+//! Explains why a handshake failed, and how to fix the cause.
 
 use std::io;
 

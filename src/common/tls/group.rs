@@ -16,7 +16,6 @@ pub enum Source {
     Given {
         /// The name to show in messages, such as "the given CA".
         name: &'static str,
-        /// The PEM.
         pem: Vec<u8>,
     },
 }

@@ -11,7 +11,6 @@ pub enum Refusal {
     LimitExceeded {
         /// The quantity that is too large, for example "value bytes".
         what: String,
-        /// The limit.
         limit: u64,
         /// The request's size or count.
         actual: u64,

@@ -295,7 +295,7 @@ pub struct Figures {
 struct Alarm {
     /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`.
     kind: String,
-    /// What happened, and what to do.
+    /// Describes the fault and how to fix it.
     message: String,
     since_wall_ms: u64,
 }

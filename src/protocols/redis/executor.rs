@@ -53,7 +53,7 @@ pub struct Done {
     pub revision: Revision,
 }
 
-/// What a job has already waited for or found out, across its runs.
+/// The state that a job keeps between its runs, so that it doesn't repeat a wait.
 #[derive(Default)]
 struct Progress {
     /// The member has caught up since the job arrived.

@@ -18,7 +18,7 @@ pub struct Port {
     pub key: &'static str,
     /// `None` if the port is turned off.
     pub address: Option<SocketAddr>,
-    /// What the port serves, and the function that does so.
+    /// The port's kind, with the function that serves it.
     pub serves: Serves,
 }
 

@@ -6,7 +6,7 @@ use clap::ValueEnum;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// What the clients do.
+/// The operation that each client repeats.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Workload {
     /// Write one of the keys.

@@ -37,9 +37,8 @@ pub enum SyntaxError {
     /// Brackets are missing or wrong.
     #[error("`{function}` wants its {what} in brackets: {function}({what})")]
     Brackets {
-        /// The function.
         function: String,
-        /// What belongs in the brackets: a key, or a lock's name.
+        /// The argument that belongs in the brackets: a key, or a lock's name.
         what: &'static str,
     },
     /// A relation is missing or unknown.
@@ -71,7 +70,6 @@ pub enum SyntaxError {
     /// An operation lacks an argument.
     #[error("`{operation}` wants {wants}")]
     Missing {
-        /// The operation.
         operation: &'static str,
         /// The arguments that the operation needs.
         wants: &'static str,
@@ -79,7 +77,6 @@ pub enum SyntaxError {
     /// An option that the operation doesn't accept.
     #[error("`{operation}` doesn't know `{word}`; it takes {takes}")]
     Option {
-        /// The operation.
         operation: &'static str,
         /// The unknown option.
         word: String,

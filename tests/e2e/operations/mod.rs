@@ -1,4 +1,4 @@
-//! What operators do with a cluster: start, stop, secure, monitor, resize, back up and restore it.
+//! Tests an operator's tasks: start, stop, secure, monitor, resize, back up and restore a cluster.
 
 mod access;
 mod audit;

@@ -460,7 +460,7 @@ pub struct Alarm {
     /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`. Later
     /// servers may add more.
     pub kind: String,
-    /// What happened, and what to do.
+    /// Describes the fault and how to fix it.
     pub message: String,
     /// When the alarm was raised, in milliseconds since 1970.
     pub since_wall_ms: u64,

@@ -198,7 +198,6 @@ pub struct OnceRun {
     session: Session,
     token: Token,
     owner: String,
-    /// The mark's session.
     mark_session: Session,
 }
 

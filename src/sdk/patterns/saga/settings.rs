@@ -33,7 +33,7 @@ pub(super) trait Steps: Send + Sync {
     fn call(&self, index: usize, step: Step, data: &RawValue) -> Option<serde_json::Result<Attempt>>;
 }
 
-/// What happens to a run whose signal doesn't arrive in time.
+/// The action to take when a run's signal doesn't arrive in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OnTimeout {

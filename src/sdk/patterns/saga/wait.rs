@@ -1,11 +1,11 @@
-//! What a run waits for, and the clock that times the wait.
+//! A run's waits, and the clock that times them.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-/// What a run waits for, and until when. The wait is stored in the run's record, so it occupies no
-/// worker and survives worker restarts.
+/// The reason for a run's wait, and its deadline. The wait is stored in the run's record, so it
+/// occupies no worker and survives worker restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Wait {

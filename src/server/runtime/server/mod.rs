@@ -59,7 +59,6 @@ pub enum StartError {
         name: &'static str,
         /// The configuration key of its address.
         key: &'static str,
-        /// The address.
         address: SocketAddr,
         /// The system's error.
         error: std::io::Error,
