@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result, bail};
 use ringfence_cluster::times::{ms, within};
-use ringfence_harness::snapshots::{CLIENTS, Findings, Size, VALUE_BYTES, run};
+use ringfence_harness::snapshots::{CLIENTS, Findings, Size, run};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The directory for the cluster's data.
@@ -41,11 +41,12 @@ async fn main() -> Result<ExitCode> {
 
 /// Parses the arguments: whether to print JSON, and the size of the run.
 fn arguments(mut words: impl Iterator<Item = String>) -> Result<(bool, Size)> {
-    let (mut json, mut small, mut times, mut keys) = (false, false, None, None);
+    let (mut json, mut size, mut times, mut keys) = (false, Size::whole(), None, None);
     while let Some(word) = words.next() {
         match (word.as_str(), word.parse()) {
             ("--json", _) => json = true,
-            ("--small", _) => small = true,
+            ("--small", _) => size = Size::small(),
+            ("--purges", _) => size = Size::purges(),
             ("--keys", _) => {
                 let number = words.next().and_then(|number| number.parse().ok());
                 keys = Some(
@@ -56,11 +57,10 @@ fn arguments(mut words: impl Iterator<Item = String>) -> Result<(bool, Size)> {
             }
             (_, Ok(number @ 1..=TIMES_MAX)) => times = Some(number),
             _ => bail!(
-                "unknown argument {word}; expected a repeat count from 1 to {TIMES_MAX}, --keys N, --small, --json"
+                "unknown argument {word}; expected a repeat count from 1 to {TIMES_MAX}, --keys N, --small, --purges, --json"
             ),
         }
     }
-    let mut size = if small { Size::small() } else { Size::whole() };
     size.times = times.unwrap_or(size.times);
     size.keys = keys.unwrap_or(size.keys);
     Ok((json, size))
@@ -73,7 +73,7 @@ fn object(findings: &Findings, size: Size) -> serde_json::Value {
         "snapshot_p50_s": within(&findings.snapshots, 500).as_secs_f64(),
         "snapshot_max_s": within(&findings.snapshots, 1000).as_secs_f64(),
         "keys": size.keys,
-        "value_bytes": VALUE_BYTES,
+        "value_bytes": size.value_bytes,
         "clients": CLIENTS,
         "rate": size.rate,
         "times": findings.worst_during.len(),

@@ -8,6 +8,9 @@ use std::{
 use anyhow::bail;
 use ringfence_cluster::times::{ms, within};
 
+/// Neither a snapshot nor its purge should delay a write by more than this.
+const SLOW: Duration = Duration::from_millis(30);
+
 /// A period, as offsets from the start of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Span {
@@ -161,6 +164,9 @@ impl Display for Findings {
             self.window.as_secs_f64(),
             self.failed
         )?;
+        let [during, without] = [&self.worst_during, &self.worst_without]
+            .map(|worst| format!("{} of {}", worst.iter().filter(|took| **took > SLOW).count(), worst.len()));
+        writeln!(formatter, "a write took over {SLOW:?} in {during} times with a snapshot, and {without} without")?;
         let [during, without] = [&self.worst_during, &self.worst_without].map(|worst| ms(within(worst, 500)));
         write!(
             formatter,

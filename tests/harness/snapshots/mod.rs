@@ -19,7 +19,7 @@ use ringfence_cluster::{Cluster, settings::NodeSettings};
 
 pub use self::{
     findings::{Findings, Span, Waits, Write},
-    size::{CLIENTS, Size, VALUE_BYTES},
+    size::{CLIENTS, Size},
 };
 use self::{monitor::Monitor, writers::Writers};
 
@@ -43,7 +43,7 @@ const EACH_WITHIN: Duration = Duration::from_secs(180);
 /// snapshots all the time.
 pub async fn run(directory: &Path, size: Size, report_progress: impl Fn(&str)) -> anyhow::Result<Findings> {
     let cluster = Cluster::builder().name("snapshots").directory(directory).start().await?;
-    writers::fill(&cluster, size.keys, &report_progress).await.context("write the keys")?;
+    writers::fill(&cluster, size, &report_progress).await.context("write the keys")?;
     report_progress("restarting with snapshots that are due often");
     cluster.stop().await?;
     for node in cluster.nodes() {

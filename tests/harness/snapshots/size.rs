@@ -2,14 +2,14 @@
 
 /// The number of clients that write during the measurement, each on its own connection.
 pub const CLIENTS: usize = 16;
-/// Bytes of a value.
-pub const VALUE_BYTES: usize = 256;
 
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Size {
-    /// The number of keys, with [`VALUE_BYTES`] each.
+    /// The number of keys.
     pub keys: usize,
+    /// The size of each value.
+    pub value_bytes: usize,
     /// The total write rate of all clients, per second.
     pub rate: u32,
     /// A snapshot is due after this many bytes of log.
@@ -22,12 +22,18 @@ impl Size {
     /// The full size. Each member writes a snapshot about every half minute.
     #[must_use]
     pub fn whole() -> Self {
-        Self { keys: 1_000_000, rate: 500, snapshot_bytes: 6 << 20, times: 10 }
+        Self { keys: 1_000_000, value_bytes: 256, rate: 500, snapshot_bytes: 6 << 20, times: 10 }
     }
 
     /// A quick trial. Each member writes a snapshot about every six seconds.
     #[must_use]
     pub fn small() -> Self {
-        Self { keys: 20_000, rate: 500, snapshot_bytes: 1 << 20, times: 3 }
+        Self { keys: 20_000, value_bytes: 256, rate: 500, snapshot_bytes: 1 << 20, times: 3 }
+    }
+
+    /// Few keys and much log. Each member purges the default 64 MiB about every 16 seconds.
+    #[must_use]
+    pub fn purges() -> Self {
+        Self { keys: 1000, value_bytes: 4096, rate: 1000, snapshot_bytes: 64 << 20, times: 60 }
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use super::{
     findings::Write,
-    size::{CLIENTS, Size, VALUE_BYTES},
+    size::{CLIENTS, Size},
 };
 
 /// The number of concurrent writes while the keys are first written. These writes share one
@@ -25,12 +25,13 @@ const AT_A_TIME: usize = 512;
 /// writes spread over all keys.
 const STRIDE: usize = 7_368_787;
 
-/// Writes this many keys.
-pub async fn fill(cluster: &Cluster, keys: usize, report_progress: impl Fn(&str)) -> anyhow::Result<()> {
+/// Writes each key once.
+pub async fn fill(cluster: &Cluster, size: Size, report_progress: impl Fn(&str)) -> anyhow::Result<()> {
+    let keys = size.keys;
     let client = cluster.client_builder().deadline(Duration::from_secs(60)).build()?;
     let put = |number| {
         let client = client.clone();
-        async move { client.kv().put(key(number), [0x5a; VALUE_BYTES]).await }
+        async move { client.kv().put(key(number), vec![0x5a; size.value_bytes]).await }
     };
     let mut putting = stream::iter(0..keys).map(put).buffer_unordered(AT_A_TIME);
     let mut done = 0;
@@ -102,7 +103,7 @@ async fn write(
             break;
         }
         let key = key((turn as usize).wrapping_mul(STRIDE) % size.keys);
-        let failed = client.kv().put(key, [0x5a; VALUE_BYTES]).await.is_err();
+        let failed = client.kv().put(key, vec![0x5a; size.value_bytes]).await.is_err();
         writes.push(Write { meant, took: begun.elapsed().saturating_sub(meant), failed });
     }
     writes
