@@ -86,7 +86,9 @@ class Record:
         print("Peak MiB in each tenth of the run")
         for (what, member), peaks in sorted(self.peaks.items()):
             print(f"{what:>6} of {member}:" + "".join(f"{peak:6}" for peak in peaks))
-            if max(peaks[7:]) > GROWTH_MAX * max(peaks[2:5]):
+            if not all(peaks):
+                problems.append(f"The {what} of member {member} wasn't measured in every tenth.")
+            elif max(peaks[7:]) > GROWTH_MAX * max(peaks[2:5]):
                 problems.append(f"The {what} of member {member} grows.")
         print(", ".join(f"{count} {what}" for what, count in self.counts.items()))
         return problems
@@ -141,8 +143,9 @@ def main() -> None:
     arguments = parser.parse_args()
     if arguments.minutes < MINUTES_MIN:
         parser.error(f"growth shows only in a run of at least {MINUTES_MIN} minutes")
-    # An exit, unlike the signal's default, stops the servers and removes their data.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
+    # An exit, unlike a signal's default, stops the servers and removes their data.
+    for stop in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        signal.signal(stop, lambda number, _: sys.exit(128 + number))
     with ExitStack() as stack:
         problems = soak(arguments.binaries, 60 * arguments.minutes, stack)
     if problems:
