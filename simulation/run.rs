@@ -232,11 +232,14 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
     let (world_recorder, limit) = (recorder.clone(), STUCK_AFTER + Duration::from_secs(schedule.seconds.into()));
     let ended = tracing::subscriber::with_default(trace.clone(), || {
         panic::catch_unwind(AssertUnwindSafe(|| {
+            // Not owned by the world: its tasks refer to it, so it may never be dropped.
+            let directory = schedule.profile.has_real_disks().then(|| tempfile::tempdir().expect("a directory"));
+            let plan = plan(schedule, options.without, directory.as_ref().map(|made| made.path().to_owned()));
             let mut runtime = Runtime::with_seed_and_config(schedule.seed, Config::default());
             runtime.set_time_limit(limit);
             // sled starts system threads, which madsim refuses by default.
-            runtime.set_allow_system_thread(schedule.profile.has_real_disks());
-            runtime.block_on(async { simulate(schedule, options.without, world_recorder).await })
+            runtime.set_allow_system_thread(directory.is_some());
+            runtime.block_on(async { simulate(schedule, &plan, world_recorder).await })
         }))
     });
     // After a panic the world hasn't returned its history, so take the history from the recorder.
@@ -291,7 +294,7 @@ fn history_lines(trace: &Trace, history: &History) {
     history.faults.iter().for_each(|fault: &Fault| trace.add(&format!("{fault:?}")));
 }
 
-fn plan(schedule: &Schedule, without: Option<Technique>) -> Plan {
+fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<PathBuf>) -> Plan {
     Plan {
         servers: schedule.servers,
         level: schedule.level,
@@ -303,7 +306,7 @@ fn plan(schedule: &Schedule, without: Option<Technique>) -> Plan {
         election_timeout_ms_min: schedule.election_ms,
         election_timeout_ms_max: schedule.election_ms * 2,
         sync_time: Duration::from_micros(schedule.sync_us),
-        real_disks: schedule.profile.has_real_disks(),
+        real_disks,
         zookeeper: schedule.profile == Profile::ZooKeeper,
         redis: schedule.profile == Profile::Redis,
         sets: schedule.profile == Profile::Sets,
@@ -319,8 +322,8 @@ enum Clients {
 }
 
 /// Runs a world to its end. Returns its history, and the violations that the history can't show.
-async fn simulate(schedule: &Schedule, without: Option<Technique>, recorder: Recorder) -> (History, Vec<Broken>) {
-    let world = World::start(&plan(schedule, without), recorder);
+async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (History, Vec<Broken>) {
+    let world = World::start(plan, recorder);
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
     let weights = match schedule.profile {
         Profile::Moments => weights.with_every_kind(),

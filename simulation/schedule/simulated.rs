@@ -305,7 +305,7 @@ impl Target for SimulatedTarget {
                     }
                 }
                 (Fault::EmptyDisk { down_ms, .. }, Some(id)) => {
-                    let lost = !world.plan().real_disks && operator.may_lose(id);
+                    let lost = world.plan().real_disks.is_none() && operator.may_lose(id);
                     record.effective(lost);
                     if lost {
                         operator.expect_return();

@@ -44,6 +44,18 @@ mod simulated {
         }
     }
 
+    #[test]
+    fn a_seed_with_real_disks_removes_its_directory() {
+        let temporary = tempfile::tempdir().expect("a directory");
+        let output = Command::new(env!("CARGO_BIN_EXE_simulation"))
+            .args(["--seed", "1", "--seconds", "5", "--profile", "sled"])
+            .env("TMPDIR", temporary.path())
+            .output()
+            .expect("the program runs");
+        assert!(output.status.success(), "{}", out(&output));
+        assert_eq!(temporary.path().read_dir().expect("the directory").count(), 0);
+    }
+
     /// Replays the schedules in `regressions/`, each of which triggered a bug that has since been
     /// fixed.
     #[test]

@@ -356,8 +356,8 @@ impl World {
 
     fn settings(&self, id: u64, server: &ServerMachine) -> Settings {
         let plan = self.plan();
-        let place = match &self.shared.directory {
-            Some(directory) => DataPlace::Directory(directory.path().join(format!("server-{id}"))),
+        let place = match &plan.real_disks {
+            Some(directory) => DataPlace::Directory(directory.join(format!("server-{id}"))),
             None => DataPlace::Memory(server.disk.clone()),
         };
         let name = if matches!(server.setup, Setup::Restored { .. }) { RESTORED } else { "simulated" };
@@ -380,7 +380,7 @@ impl World {
 
 /// Runs a server on its own machine, from its start until it stops.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
-    if world.plan().real_disks {
+    if world.plan().real_disks.is_some() {
         // A restart only marks the old tasks as killed. Until madsim has dropped them, they hold
         // the lock on the database's file.
         tokio::time::sleep(Duration::from_millis(1)).await;

@@ -21,7 +21,7 @@ impl World {
     pub fn record_log(&self, id: u64) {
         let counts =
             self.inner().servers.get(&id).is_some_and(|server| !server.damaged && server.setup == Setup::Member);
-        let Some(disk) = self.disk(id).filter(|_| counts && !self.plan().real_disks) else { return };
+        let Some(disk) = self.disk(id).filter(|_| counts && self.plan().real_disks.is_none()) else { return };
         let (records, committed) = read_log::durable(&disk);
         let mut entries = BTreeMap::new();
         let mut inner = self.inner();

@@ -1,6 +1,6 @@
 //! The configuration of a world.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use ringfence_core::levels::LEVEL_NEWEST;
 
@@ -29,10 +29,10 @@ pub struct Plan {
     pub election_timeout_ms_max: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_time: Duration,
-    /// If true, the logs are in real sled databases in a temporary directory, instead of on
-    /// simulated disks. All written data then survives a kill, and the history doesn't record the
-    /// disks' contents.
-    pub real_disks: bool,
+    /// If set, the logs are in real sled databases in this directory, instead of on simulated
+    /// disks. All written data then survives a kill, and the history doesn't record the disks'
+    /// contents.
+    pub real_disks: Option<PathBuf>,
     /// If true, servers serve ZooKeeper's protocol, provided that their version supports it.
     pub zookeeper: bool,
     /// If true, servers serve Redis' protocol, provided that their version supports it.
@@ -67,7 +67,7 @@ impl Default for Plan {
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 600,
             sync_time: Duration::from_millis(1),
-            real_disks: false,
+            real_disks: None,
             zookeeper: false,
             redis: false,
             sets: false,

@@ -14,7 +14,6 @@ use ringfence_probes::hooks::Happening;
 use ringfence_raft::{MemoryDisk, Node};
 use ringfence_replica::Replica;
 use ringfence_service::Service;
-use tempfile::TempDir;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Plan, Setup, client, fates::Net, first_states::FirstStates, redis_keys::RedisKeys};
@@ -32,8 +31,6 @@ pub struct World {
 
 pub(super) struct Shared {
     pub(super) plan: Plan,
-    /// The directory for real disks, which is deleted with the world.
-    pub(super) directory: Option<TempDir>,
     pub(super) handle: Handle,
     pub(super) recorder: Recorder,
     pub(super) inner: Mutex<Inner>,
@@ -146,9 +143,7 @@ impl World {
             next_server: u64::from(plan.servers) + 1,
             gone: BTreeSet::new(),
         };
-        let directory =
-            plan.real_disks.then(|| tempfile::tempdir().unwrap_or_else(|error| panic!("no directory: {error}")));
-        let shared = Shared { plan: plan.clone(), directory, handle, recorder, inner: Mutex::new(inner) };
+        let shared = Shared { plan: plan.clone(), handle, recorder, inner: Mutex::new(inner) };
         Self { shared: Arc::new(shared) }
     }
 
