@@ -7,5 +7,6 @@ mod faults;
 mod http;
 mod native;
 mod operations;
+mod patterns;
 mod redis;
 mod zookeeper;

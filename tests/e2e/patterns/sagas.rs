@@ -7,7 +7,7 @@ use futures::future::join_all;
 use ringfence_harness::{TestCluster, apart::Apart, wait::until};
 use ringfence_patterns::{Error, RunState};
 
-use crate::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
+use super::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
 
 #[tokio::test]
 async fn steps_run_in_order_and_are_undone_in_reverse() {

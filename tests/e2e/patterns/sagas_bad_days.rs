@@ -12,7 +12,7 @@ use ringfence_harness::{
 };
 use ringfence_patterns::{RunState, Runs, Worker};
 
-use crate::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
+use super::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
 
 pub async fn troubled_by(worker: &Worker, cause: &str) {
     until(cause, async || match worker.trouble() {

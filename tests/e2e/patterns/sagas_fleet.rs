@@ -13,7 +13,7 @@ use ringfence_patterns::{Error, OnTimeout, Outcome, Saga, Worker, share_of};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
-use crate::{
+use super::{
     sagas_bad_days::{fill, troubled_by},
     shop::{Fault, STEPS, Scene, done, saga},
 };
@@ -93,7 +93,7 @@ async fn a_signal_that_does_not_come_undoes_the_run_and_a_version_keeps_its_form
     let _new = waits(2).work(&scene.client, Arc::new(())).await.unwrap();
     assert!(matches!(saga(2, &STEPS).work(&scene.client, scene.shop.clone()).await, Err(Error::Conflict { .. })));
     scene.start("1").await;
-    assert_eq!(scene.outcome("1").await, crate::shop::undone("go", "no signal came in time"));
+    assert_eq!(scene.outcome("1").await, super::shop::undone("go", "no signal came in time"));
 }
 
 #[tokio::test]

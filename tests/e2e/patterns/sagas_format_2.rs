@@ -19,7 +19,7 @@ use tokio::{net::TcpListener, process::Child, sync::Mutex};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
-use crate::{
+use super::{
     sagas_over_http::{NAME, Shop},
     step_service::{HELD, StepService},
 };

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use crate::step_service::{SILENCE, StepService};
+use super::step_service::{SILENCE, StepService};
 
 pub const NAME: &str = "shop/order";
 const ORDER: &str = r#"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ringfence_harness::wait::{until, within};
 use ringfence_patterns::{Asked, Error, Outcome, RunState, Stuck};
 
-use crate::shop::{Fault, STEPS, Scene, done, saga, undone};
+use super::shop::{Fault, STEPS, Scene, done, saga, undone};
 
 #[tokio::test]
 async fn steps_that_fail_panic_or_hang_are_retried_and_never_undone() {

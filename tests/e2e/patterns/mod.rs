@@ -1,5 +1,4 @@
-//! The patterns against real members. Run one topic with
-//! `cargo test -p ringfence-tests --test patterns sagas::`.
+//! The patterns against real members.
 
 mod gateway;
 mod gateway_failures;
