@@ -370,7 +370,8 @@ impl Database {
             self.sync_file().map_err(|error| io::Error::other(format!("a sync failed: {error}")))?;
         }
         let written = self.position() - self.synced_to;
-        debug_assert!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
+        #[cfg(any(debug_assertions, madsim))]
+        assert!(written <= self.db.context.segment_size as i64 || !kept(Rule::Bounded), "rule 5: {written}");
         self.synced_to += written;
         Ok(())
     }
