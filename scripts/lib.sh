@@ -50,7 +50,8 @@ build_programs() {
     # Tests enable more features of tokio. Naming one small test enables them here too; otherwise
     # scripts/test would build nearly everything again after scripts/demo.
     [[ $profile != dev ]] || targets+=(--test lint)
-    cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
+    # The simulation's build may run beside this one. It goes first, because it ends on one processor.
+    nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
 # cargo, with the sources compiled for the simulated world.
