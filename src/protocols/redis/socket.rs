@@ -36,6 +36,8 @@ pub struct Socket {
     /// against the member's limit on buffers.
     pub held: usize,
     input_ended: bool,
+    /// `poll_closed` has read input that `poll_receive` hasn't reported yet.
+    has_read_ahead: bool,
     all_buffered: Arc<AtomicUsize>,
     /// This connection's part of `all_buffered`.
     buffered: usize,
@@ -44,11 +46,17 @@ pub struct Socket {
 impl Socket {
     pub fn new(stream: Box<dyn Stream>, all_buffered: Arc<AtomicUsize>) -> Self {
         let (input, output) = Default::default();
-        Self { stream, input, output, held: 0, input_ended: false, all_buffered, buffered: 0 }
+        Self { stream, input, output, held: 0, input_ended: false, has_read_ahead: false, all_buffered, buffered: 0 }
+    }
+
+    /// Resolves when more input has arrived. That includes input that a flush has read: the client
+    /// may send nothing more until those requests are answered.
+    pub fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+        if std::mem::take(&mut self.has_read_ahead) { Poll::Ready(Ok(())) } else { self.poll_read(context) }
     }
 
     /// Appends at least one byte to the input.
-    pub fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
+    fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         self.account()?;
         if !self.input_ended {
             shrink(&mut self.input);
@@ -61,7 +69,9 @@ impl Socket {
     /// Keeps reading into the input buffer, and resolves when the client has disconnected or has
     /// sent too much. Cancel safe.
     pub fn poll_closed(&mut self, context: &mut Context<'_>) -> Poll<Closed> {
-        while self.input.len() <= QUEUE_BYTES_MAX && ready!(self.poll_receive(context)).is_ok() {}
+        while self.input.len() <= QUEUE_BYTES_MAX && ready!(self.poll_read(context)).is_ok() {
+            self.has_read_ahead = true;
+        }
         Poll::Ready(Closed)
     }
 
@@ -133,5 +143,27 @@ impl Drop for Socket {
 fn shrink(buffer: &mut BytesMut) {
     if buffer.is_empty() && buffer.try_reclaim(BUFFER_BYTES_FREE) {
         *buffer = BytesMut::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_request_that_arrives_during_a_flush_is_reported_once() {
+        let (mut client, stream) = tokio::io::duplex(16);
+        let mut socket = Socket::new(Box::new(stream), Arc::default());
+        let mut reply = [b'x'; 100];
+        socket.output.extend_from_slice(&reply);
+        client.write_all(b"PING\r\n").await.unwrap();
+        let (flushed, read) = tokio::join!(socket.flush(), client.read_exact(&mut reply));
+        assert!(flushed.is_ok() && read.is_ok());
+        assert_eq!(socket.input, b"PING\r\n"[..]);
+
+        let mut receive = || poll_fn(|context| socket.poll_receive(context)).now_or_never().map(|it| it.is_ok());
+        assert_eq!([receive(), receive()], [Some(true), None]);
     }
 }
