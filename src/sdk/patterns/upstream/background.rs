@@ -7,7 +7,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::{OptionFuture, join3, join4};
-use ringfence_client::{Error, EventKind, Result, Session, SessionOptions, WatchItem, WatchOptions};
+use ringfence_client::{Error, EventKind, Result, Session, SessionId, SessionOptions, WatchItem, WatchOptions};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -26,6 +26,8 @@ const PROGRESS: Duration = Duration::from_secs(1);
 /// If the first snapshot stalls for this long, waiting calls fail.
 const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(10);
 const SLOT_SWEEP: Duration = Duration::from_secs(2);
+/// How many of its lost sessions a process remembers. Older ones have long expired.
+const LOST_SESSIONS_MAX: usize = 64;
 
 /// Runs until the upstream is closed or dropped.
 pub(super) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<()>) {
@@ -146,12 +148,13 @@ fn apply_records(shared: &Shared, item: WatchItem) {
 }
 
 async fn keep_session(shared: &Shared) {
-    let mut is_first = true;
+    let mut lost = Vec::new();
     loop {
-        let error = match open_session(shared, is_first).await {
+        let error = match open_session(shared, lost.is_empty()).await {
             Ok(session) => {
-                is_first = false;
-                use_session(shared, &session).await;
+                use_session(shared, &session, &lost).await;
+                lost.insert(0, session.id());
+                lost.truncate(LOST_SESSIONS_MAX);
                 Error::SessionLost { session: session.id() }
             }
             Err(error) => error,
@@ -180,14 +183,14 @@ async fn open_session(shared: &Shared, is_first: bool) -> Result<Session> {
 }
 
 /// Holds this process's claims until the session is lost.
-async fn use_session(shared: &Shared, session: &Session) {
+async fn use_session(shared: &Shared, session: &Session, lost: &[SessionId]) {
     let settings = &shared.settings;
     set_session(shared, Some(session.clone()));
     if settings.per_second.is_none() {
         shared.answered(Source::Session, Ok(()));
     }
     let work = join3(
-        OptionFuture::from(settings.failure_ratio.map(|_| votes::take_part(shared, session))),
+        OptionFuture::from(settings.failure_ratio.map(|_| votes::take_part(shared, session, lost))),
         OptionFuture::from(settings.per_second.map(|rate| rate::keep_parts(shared, session, rate))),
         OptionFuture::from(settings.at_once.map(|_| sweep_slots(shared, session))),
     );

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use ringfence_client::{KeyValue, LockDescription, Revision};
+use ringfence_client::{KeyValue, LockDescription, Revision, SessionId};
 use serde::{Deserialize, Serialize};
 
 pub(super) const CALLING: &str = "calling";
@@ -113,6 +113,10 @@ impl Records {
         self.keys.remove(key);
     }
 
+    pub fn remove_sessions(&mut self, sessions: &[SessionId]) {
+        self.keys.retain(|_, kv| kv.session.is_none_or(|session| !sessions.contains(&session)));
+    }
+
     /// Whether a claim that was granted has been released since, for example by force.
     pub fn has_lost(&self, claim: &ringfence_client::Claim) -> bool {
         self.revision >= claim.token && self.keys.get(&claim.key).is_none_or(|kv| kv.create_revision != claim.token)
@@ -173,5 +177,28 @@ impl Records {
             in_flight: slots.owning,
             per_second: self.lowest_rate(),
         }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    fn vote(session: SessionId) -> KeyValue {
+        let mut kv = KeyValue::default();
+        kv.key = format!("{}/{session}", key("shop", OPEN)).into();
+        (kv.value, kv.session, kv.claim) = (vote_record(0).into(), Some(session), true);
+        kv
+    }
+
+    #[test]
+    fn the_vote_of_a_lost_session_makes_no_majority() {
+        let mut records = Records::new("shop");
+        records.extend([vote(1), vote(2)]);
+        assert!(records.has_majority_against(0));
+        records.remove_sessions(&[1]);
+        assert!(!records.has_majority_against(0));
+        records.extend([vote(3)]);
+        assert!(records.has_majority_against(0));
     }
 }

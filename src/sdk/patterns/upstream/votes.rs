@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Compare, Error, GetOptions, LockGuard, Op, Result, Revision, Session, Txn};
+use ringfence_client::{Compare, Error, GetOptions, LockGuard, Op, Result, Revision, Session, SessionId, Txn};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -24,6 +24,8 @@ const HANDICAP: Duration = Duration::from_millis(500);
 struct Voter<'a> {
     shared: &'a Shared,
     session: &'a Session,
+    /// The sessions that this process has lost. The cluster keeps their votes until they expire.
+    lost: &'a [SessionId],
     calling: Option<LockGuard>,
     vote: Option<LockGuard>,
     /// When the lock `probe` was last seen held.
@@ -35,8 +37,9 @@ struct Voter<'a> {
 }
 
 /// Votes on the fleet's breaker, and takes turns at probing, until the future is dropped.
-pub(super) async fn take_part(shared: &Shared, session: &Session) {
-    let mut voter = Voter { shared, session, calling: None, vote: None, probed_at: Instant::now(), own_verdict: 0 };
+pub(super) async fn take_part(shared: &Shared, session: &Session, lost: &[SessionId]) {
+    let mut voter =
+        Voter { shared, session, lost, calling: None, vote: None, probed_at: Instant::now(), own_verdict: 0 };
     loop {
         sleep(tick(session)).await;
         voter.reconcile();
@@ -91,6 +94,8 @@ impl Voter<'_> {
         let claims = shared.client.kv().get_with(GetOptions::range(shared.key(CALLING), shared.key(PROBE))).await?;
         let mut records = Records::new(&shared.settings.name);
         records.extend(claims.kvs);
+        // Otherwise this process would count twice, and could open the breaker alone.
+        records.remove_sessions(self.lost);
         if records.has_majority_against(verdict.revision) {
             self.decide(Txn::new(), verdict.revision, true).await?;
         }
