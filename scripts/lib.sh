@@ -54,9 +54,11 @@ build_programs() {
     nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
-# cargo, with the sources compiled for the simulated world.
+# cargo, with the sources compiled for the simulated world. Only with `tokio_unstable` can a seed
+# decide tokio's random choices.
 cargo_simulated() {
-    RUSTFLAGS="--cfg madsim" RUSTDOCFLAGS="--cfg madsim ${RUSTDOCFLAGS-}" CARGO_TARGET_DIR=$target_simulated cargo "$@"
+    local flags="--cfg madsim --cfg tokio_unstable"
+    RUSTFLAGS=$flags RUSTDOCFLAGS="$flags ${RUSTDOCFLAGS-}" CARGO_TARGET_DIR=$target_simulated cargo "$@"
 }
 
 # begin_beside TITLE LOG COMMAND…: begins it in the background, as a group of processes of its own; ends with the script. What it says is in

@@ -134,6 +134,6 @@ fn work(arguments: &Arguments) -> ExitCode {
 fn work(arguments: &Arguments) -> ExitCode {
     let seed = arguments.seed.unwrap_or(arguments.from);
     eprintln!("This program was built without the simulator.");
-    eprintln!("Run `scripts/simulate --seed {seed}`: it builds the same sources with RUSTFLAGS=\"--cfg madsim\".");
+    eprintln!("Run `scripts/simulate --seed {seed}`: it builds the same sources for the simulated world.");
     ExitCode::from(2)
 }

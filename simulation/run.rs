@@ -22,7 +22,7 @@ use std::{
 
 use madsim::{Config, runtime::Runtime, time::TimeHandle};
 use rand::{SeedableRng, rngs::SmallRng};
-use ringfence_probes::{Bug, bugs, hit, marks};
+use ringfence_probes::{Bug, bugs, hit, marks, seeded};
 use tracing::info;
 
 use crate::{
@@ -239,7 +239,7 @@ fn one(schedule: &Schedule, options: &Options, (trace, recorder): (Trace, Record
             runtime.set_time_limit(limit);
             // sled starts system threads, which madsim refuses by default.
             runtime.set_allow_system_thread(directory.is_some());
-            runtime.block_on(async { simulate(schedule, &plan, world_recorder).await })
+            seeded::block_on(&runtime, simulate(schedule, &plan, world_recorder))
         }))
     });
     // After a panic the world hasn't returned its history, so take the history from the recorder.

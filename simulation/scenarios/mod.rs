@@ -7,7 +7,7 @@
 use std::{future::Future, pin::Pin, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
-use ringfence_probes::{Bug, bugs};
+use ringfence_probes::{Bug, bugs, seeded};
 
 use crate::{
     checkers::{self, Broken, SCENARIO},
@@ -112,7 +112,7 @@ impl Scenario {
             bugs::switch(bug);
             let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
             runtime.set_time_limit(LONGEST);
-            runtime.block_on(async move {
+            seeded::block_on(&runtime, async move {
                 let world = World::start(&Plan { seed, ..(self.plan)() }, Recorder::simulated());
                 let mut told = (self.script)(world.clone()).await;
                 if told.is_ok() {

@@ -5,13 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use madsim::{Config, runtime::Runtime};
 
+use ringfence_probes::seeded;
 use ringfence_simulation::{
     history::{History, Recorder},
     trace::{To, Trace},
     world::{Kept, Machine, MessageFaults, Odds, Plan, World},
 };
-
-use crate::alone::alone;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,7 +23,7 @@ where
     let run = move || {
         let trace = Trace::new(To::Nowhere, true);
         let history = tracing::subscriber::with_default(trace.clone(), || {
-            Runtime::with_seed_and_config(seed, Config::default()).block_on(async {
+            seeded::block_on(&Runtime::with_seed_and_config(seed, Config::default()), async {
                 let world = World::start(&Plan { seed, ..plan }, Recorder::simulated());
                 script(world.clone()).await;
                 world.record_logs();
@@ -114,9 +113,6 @@ fn replicas_agree_and_one_server_leads_a_term() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    if !alone("faults::the_same_seed_gives_the_same_trace") {
-        return;
-    }
     let (one, hash) = world(11, plan(), trouble);
     let (other, again) = world(11, plan(), trouble);
     assert_eq!((one.applied, one.logs, hash), (other.applied, other.logs, again));

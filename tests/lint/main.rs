@@ -169,7 +169,7 @@ fn the_core_is_pure() {
 fn branches_of_a_select_have_an_order() {
     none_of(
         drawn_selects(&sources()),
-        "Write `biased;` first: tokio draws the order from a count of the process' threads, and a seed of the simulation would not give the same world again.",
+        "Write `biased;` first, and order the branches by priority. Otherwise tokio polls them in a random order.",
     );
 }
 

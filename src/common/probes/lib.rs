@@ -17,6 +17,8 @@ pub mod marks;
 #[cfg(madsim)]
 pub mod messages;
 #[cfg(madsim)]
+pub mod seeded;
+#[cfg(madsim)]
 pub mod tcp;
 pub mod unsure;
 pub mod voters;
