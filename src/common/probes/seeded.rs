@@ -16,6 +16,8 @@ pub fn block_on<F: Future>(runtime: &Runtime, world: F) -> F::Output {
     let mut builder = Builder::new_current_thread();
     #[cfg(tokio_unstable)]
     builder.rng_seed(real_tokio::runtime::RngSeed::from_bytes(&runtime.handle().seed().to_le_bytes()));
-    // The whole world is a single poll to tokio, and would use up its budget for one.
-    builder.build().expect("a runtime without drivers").block_on(unconstrained(async { runtime.block_on(world) }))
+    let tokio = builder.build().expect("a runtime without drivers");
+    // The whole world is a single poll to tokio. Inside `Runtime::block_on`, `yield_now` would wait
+    // for the end of that poll; and without `unconstrained`, the poll's budget would run out.
+    tokio.handle().block_on(unconstrained(async { runtime.block_on(world) }))
 }
