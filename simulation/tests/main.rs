@@ -3,6 +3,8 @@
 //! time.
 
 #[cfg(madsim)]
+mod alone;
+#[cfg(madsim)]
 mod faults;
 #[cfg(madsim)]
 mod scenarios;
