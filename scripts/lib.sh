@@ -50,7 +50,7 @@ build_programs() {
     # Tests enable more features of tokio. Naming one small test enables them here too; otherwise
     # scripts/test would build nearly everything again after scripts/demo.
     [[ $profile != dev ]] || targets+=(--test lint)
-    # The simulation's build may run beside this one. It goes first, because it ends on one processor.
+    # Yield to the simulation's build, which would otherwise end last, on one processor.
     nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
