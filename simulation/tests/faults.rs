@@ -12,8 +12,6 @@ use ringfence_simulation::{
     world::{Kept, Machine, MessageFaults, Odds, Plan, World},
 };
 
-use crate::alone::alone;
-
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Runs `script` in its own world, and returns the history and the trace's hash.
@@ -115,9 +113,6 @@ fn replicas_agree_and_one_server_leads_a_term() {
 
 #[test]
 fn the_same_seed_gives_the_same_trace() {
-    if !alone("faults::the_same_seed_gives_the_same_trace") {
-        return;
-    }
     let (one, hash) = world(11, plan(), trouble);
     let (other, again) = world(11, plan(), trouble);
     assert_eq!((one.applied, one.logs, hash), (other.applied, other.logs, again));

@@ -3,8 +3,6 @@
 //! time.
 
 #[cfg(madsim)]
-mod alone;
-#[cfg(madsim)]
 mod faults;
 #[cfg(madsim)]
 mod scenarios;

@@ -37,6 +37,17 @@ mod simulated {
     }
 
     #[test]
+    fn a_trace_does_not_depend_on_the_earlier_seeds_of_its_process() {
+        let second_seed = |seeds: &[&str]| {
+            let options = ["--profile", "breaker", "--seconds", "30", "--jobs", "1", "--json"];
+            let printed = out(&simulation(&[seeds, &options].concat()));
+            let mut lines = printed.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("JSON"));
+            lines.find(|line| line["seed"] == 2).expect("a line for the seed")["trace"].to_string()
+        };
+        assert_eq!(second_seed(&["--seeds", "2", "--from", "1"]), second_seed(&["--seeds", "1", "--from", "2"]));
+    }
+
+    #[test]
     fn seeds_pass_with_and_without_faults() {
         for profile in ["calm", "default"] {
             let output = simulation(&["--seeds", "4", "--seconds", "20", "--profile", profile]);

@@ -13,8 +13,6 @@ use ringfence_simulation::{
     world::{Plan, World},
 };
 
-use crate::alone::alone;
-
 /// Runs a world without faults, with this seed and these weights, and returns its history.
 fn quiet(seed: u64, weights: &Weights, seconds: u64) -> History {
     let mut runtime = Runtime::with_seed_and_config(seed, Config::default());
@@ -170,9 +168,6 @@ fn worlds_with_drawn_weights_finish() {
 
 #[test]
 fn the_same_seed_makes_the_same_history() {
-    if !alone("work::the_same_seed_makes_the_same_history") {
-        return;
-    }
     // Run each world on its own thread, because the order of std's hash maps is seeded once for
     // each thread.
     let world = || std::thread::spawn(|| quiet(9, &everything(), 10)).join().expect("a world without a panic");

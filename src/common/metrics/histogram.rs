@@ -79,6 +79,11 @@ impl Histogram {
 
     /// Records a value.
     pub fn add(&self, value: u64) {
+        // The first value creates hash maps, which changes the order of all later ones on this
+        // thread. A simulated world would then depend on whether it is the first in its process.
+        if cfg!(madsim) {
+            return;
+        }
         self.counts().observe(self.exported(value));
     }
 
