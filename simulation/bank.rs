@@ -319,7 +319,15 @@ pub fn run_bank(
 #[cfg(madsim)]
 #[must_use]
 pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Technique>) -> Option<String> {
+    use std::sync::{Mutex, PoisonError};
+
     use crate::run::{Options, run};
+
+    /// Everything that determines a run without a mistake.
+    type Setup = (Option<&'static str>, Profile, u64, u32, Option<Technique>);
+    /// The results of those runs. The searches for most mistakes need the same ones.
+    static CONTROLS: Mutex<BTreeMap<Setup, Vec<String>>> = Mutex::new(BTreeMap::new());
+
     let verdict = |bug| {
         if let Some(scenario) = expected.scenario().and_then(crate::scenarios::by_name) {
             return Vec::from_iter(scenario.run(seed, bug).err().map(|broken| broken.checker.to_owned()));
@@ -332,7 +340,11 @@ pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Tech
     if found.is_empty() {
         return None;
     }
-    let anyway = verdict(None);
+    let setup = (expected.scenario(), expected.profile, seed, seconds, without);
+    let controls = || CONTROLS.lock().unwrap_or_else(PoisonError::into_inner);
+    let known = controls().get(&setup).cloned();
+    let anyway = known.unwrap_or_else(|| verdict(None));
+    controls().insert(setup, anyway.clone());
     found.into_iter().find(|checker| !anyway.contains(checker))
 }
 

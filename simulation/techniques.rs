@@ -9,7 +9,7 @@ use crate::schedule::{Schedule, When};
 
 /// A way to find mistakes. A technique that targets a rare situation includes both the workers that
 /// provoke the situation and the faults that hit it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub enum Technique {
     /// A waiter watches the claim that is directly ahead of it in the queue.
     Predecessors,
