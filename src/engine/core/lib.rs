@@ -30,7 +30,7 @@
 //! 1. [`Command::check`] refuses commands that no state could accept. The receiving member runs
 //!    this check to keep such commands out of the log. `apply` repeats the check, since a log may
 //!    contain anything.
-//! 2. `step` advances the clock and expires sessions.
+//! 2. `step` advances the clock, and `expiry` ends the sessions and keys that are due.
 //! 3. `admission` refuses a request if the access rules have changed since it was authorized, or if
 //!    it arrives out of order on its connection. If the session's `retry` table shows that the
 //!    request has already run, the original reply is returned.
@@ -47,7 +47,7 @@
 //!
 //! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
 //! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`,
-//! `lifecycle`, [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`,
+//! `lifecycle`, `expiry`, [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`,
 //! `restore`, [`backup`], [`spill`]. The scripts in `testscripts/` show the behaviour by example.
 
 pub mod access;
@@ -61,6 +61,7 @@ mod claim_keys;
 mod claims;
 pub mod command;
 mod ends;
+mod expiry;
 mod export;
 mod hash;
 mod ids;

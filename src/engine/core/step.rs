@@ -9,13 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use crate::claim_keys::split_claim_key;
-use crate::command::{Revision, SessionId, SessionKind, Token};
+use crate::command::{Revision, SessionId, Token};
 use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};
-use crate::levels::LEVEL_LARGE_TREE;
-use crate::limits::{DELETE_KEY_BYTES, DELETE_KEYS_MAX, EXPIRIES_PER_ENTRY_MAX};
 use crate::outcome::{Event, Grant, Outcome, Tenure};
-use crate::sessions::CLOSED_MS;
 use crate::state::State;
 
 /// The context for applying one entry: the state, and the entry's effects so far.
@@ -66,50 +63,6 @@ impl<'a> Step<'a> {
         ringfence_probes::effects::note(|effects| effects.stamp_ms = clock_ms);
         self.state.clock_ms = self.state.clock_ms.max(clock_ms);
         self.digest.tag(tag::CLOCK).number(self.state.clock_ms);
-    }
-
-    /// Ends expired sessions, oldest deadline first, then deletes expired keys. The work per entry
-    /// is limited, so that a burst of expiries never stalls the log. If expired sessions or keys
-    /// remain, the leader proposes another entry.
-    pub fn expire(&mut self) {
-        let (mut sessions, mut keys) = (0, 0);
-        while let Some((deadline_ms, id)) = self.state.sessions.next_deadline() {
-            if deadline_ms > self.state.clock_ms || sessions == EXPIRIES_PER_ENTRY_MAX || keys >= DELETE_KEYS_MAX {
-                break;
-            }
-            sessions += 1;
-            #[cfg(madsim)]
-            let granted = self.outcome.granted.len();
-            keys += self.end_session_or_part(id);
-            if deadline_ms != CLOSED_MS && self.state.sessions.get(id).is_none() {
-                self.outcome.expired.push(id);
-            }
-            #[cfg(madsim)]
-            self.due_exactly.extend((deadline_ms == self.state.clock_ms).then_some(id));
-            #[cfg(madsim)]
-            if self.outcome.granted.len() > granted {
-                ringfence_probes::hit(ringfence_probes::marks::WAITER_GRANTED_AFTER_EXPIRY);
-            }
-        }
-        if self.state.ends.len() > 0 {
-            self.expire_keys(DELETE_KEYS_MAX.saturating_sub(keys));
-        }
-    }
-
-    fn expire_keys(&mut self, keys_max: usize) {
-        let (mut draft, mut keys) = (self.draft(), 0);
-        while keys < keys_max {
-            let due = self.state.ends.first().filter(|(end_ms, _)| *end_ms <= self.state.clock_ms);
-            let Some((_, key)) = due.cloned() else { break };
-            keys += self.weight(&key);
-            self.delete(&mut draft, &key);
-        }
-        self.commit(draft);
-    }
-
-    /// Returns the weight with which deleting this key counts towards [`DELETE_KEYS_MAX`].
-    fn weight(&self, key: &[u8]) -> usize {
-        1 + if self.state.level >= LEVEL_LARGE_TREE { key.len() / DELETE_KEY_BYTES } else { 0 }
     }
 
     /// Sets a key to expire `after_ms` from now by the state's clock. `None` clears its expiry
@@ -266,59 +219,5 @@ impl<'a> Step<'a> {
         if !self.queues.contains(name) {
             self.queues.insert(name.clone());
         }
-    }
-
-    /// Ends a session, and returns the weight with which its deleted keys count towards
-    /// `DELETE_KEYS_MAX`. If an attached session has too many keys for one entry, deletes only some
-    /// of the keys, and doesn't end the session yet.
-    pub fn end_session_or_part(&mut self, id: SessionId) -> usize {
-        let session = self.state.sessions.get(id).filter(|session| session.kind == SessionKind::Attached);
-        let Some(session) = session.filter(|_| self.state.level >= LEVEL_LARGE_TREE) else {
-            return self.end_session(id);
-        };
-        let (mut part, mut weight) = (Vec::new(), 0);
-        for key in &session.keys {
-            if weight >= DELETE_KEYS_MAX {
-                break;
-            }
-            weight += self.weight(key);
-            part.push(key.clone());
-        }
-        if part.len() == session.keys.len() {
-            self.end_session(id);
-            return weight;
-        }
-        let (mut draft, mut queues) = (self.draft(), BTreeSet::new());
-        for key in &part {
-            self.delete_or_release(&mut draft, key, &mut queues);
-        }
-        queues.iter().for_each(|name| self.settle(name));
-        self.commit(draft);
-        weight
-    }
-
-    /// Ends a session, deletes its keys in one revision, and returns the number of deleted keys.
-    fn end_session(&mut self, id: SessionId) -> usize {
-        let Some(session) = self.state.sessions.get(id) else {
-            return 0;
-        };
-        let keys = session.keys.clone();
-        #[cfg(madsim)]
-        let keys = crate::mistakes::in_some_order(keys);
-        let mut claims = Vec::new();
-        let mut draft = self.draft();
-        for key in &keys {
-            match self.state.claim_of(key) {
-                Some(claim) => claims.push(claim),
-                None => {
-                    self.delete(&mut draft, key);
-                }
-            }
-        }
-        self.end_claims(&mut draft, &claims);
-        self.state.sessions.remove(id);
-        self.digest.tag(tag::SESSION_END).number(id.0);
-        self.commit(draft);
-        keys.len()
     }
 }
