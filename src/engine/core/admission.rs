@@ -49,7 +49,9 @@ impl State {
             return Ok(());
         }
         let Some(RequestId { session: id, sequence }) = request.id else {
-            return Err(Refusal::InvalidArgument("what comes over a connection has a number".to_owned()));
+            return Err(Refusal::InvalidArgument(
+                "a request of an attached session needs a sequence number".to_owned(),
+            ));
         };
         let session = self.sessions.alive(id, self.clock_ms)?;
         let last = session.retries.highest;

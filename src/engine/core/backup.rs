@@ -40,7 +40,7 @@ const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadJump {
     /// The jump is 0, so the new cluster would reissue the old cluster's revisions and tokens.
-    #[error("the revision must jump by 1 at least")]
+    #[error("the revision must jump by at least 1")]
     Zero,
     /// The jump would leave too few revisions for later writes.
     #[error("a jump from revision {revision} by {jump} passes the greatest revision, {FIRST_REVISION_MAX}")]

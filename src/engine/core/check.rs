@@ -23,7 +23,7 @@ impl Range {
             Select::Children(path) => {
                 check_limit("path bytes", path.len(), limits::key_bytes_max_at(path, level))?;
                 if self.sort != Sort::Key || self.filter != Filter::default() {
-                    let why = "children are in the order of their keys, and all are told";
+                    let why = "a list of children can't be filtered, or sorted other than by key";
                     return Err(Refusal::InvalidArgument(why.to_owned()));
                 }
             }
@@ -61,7 +61,7 @@ pub(crate) fn check_end(after_ms: u64, level: u32) -> Result<(), Refusal> {
 
 pub(crate) fn check_session(id: SessionId) -> Result<(), Refusal> {
     if id.0 == 0 || id.0 > i64::MAX as u64 {
-        return Err(Refusal::InvalidArgument(format!("{} is no session id: those are 1 to 2^63 - 1", id.0)));
+        return Err(Refusal::InvalidArgument(format!("{} is not a session id; ids range from 1 to 2^63 - 1", id.0)));
     }
     Ok(())
 }

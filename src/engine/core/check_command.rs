@@ -35,8 +35,7 @@ impl Command {
                 if if *kind == SessionKind::Attached { has_both } else { has_neither } {
                     return Ok(());
                 }
-                let why =
-                    "sessions that are attached to a connection have a password and a connection, and others neither";
+                let why = "an attached session needs a password and a connection; other sessions must have neither";
                 Err(Refusal::InvalidArgument(why.to_owned()))
             }
             Self::AdvanceRevision { to } if *to > REVISION_ADVANCE_MAX => {
@@ -85,7 +84,7 @@ fn check_suffix(suffix: &[u8]) -> Result<(), Refusal> {
     if suffix.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte)) {
         return Ok(());
     }
-    Err(Refusal::InvalidName("a suffix has letters, digits, dot, underscore and hyphen only".to_owned()))
+    Err(Refusal::InvalidName("a suffix may contain only letters, digits, dots, underscores and hyphens".to_owned()))
 }
 
 fn check_claim(claim: &Claim, level: u32) -> Result<(), Refusal> {

@@ -165,7 +165,7 @@ impl Step<'_> {
         }
         let queued = self.state.queued(name, token).ok_or(Refusal::TokenStale { token })?;
         if queued.session != session {
-            return Err(Refusal::NotOwner("the claim is another session's".to_owned()));
+            return Err(Refusal::NotOwner("the claim belongs to another session".to_owned()));
         }
         let stale = Refusal::TokenStale { token: 0 };
         if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt) {
@@ -189,7 +189,7 @@ impl Step<'_> {
         let before = self.state.queues.set_permits_of(name);
         let is_counted = self.state.queues.get(name).is_some_and(|queue| queue.permits().is_some());
         if permits == 0 && before.is_some() && is_counted {
-            let why = "claims on it are counted by the permits that were set; release them first";
+            let why = "the semaphore's permits can't be unset while it has claims; release them first";
             return Err(Refusal::InvalidArgument(why.to_owned()));
         }
         if before.is_none() {
@@ -220,7 +220,7 @@ impl Step<'_> {
     ) -> Result<Reply, Refusal> {
         let queued = self.state.queued(name, token).ok_or(Refusal::TokenStale { token })?;
         if queued.session != session {
-            return Err(Refusal::NotOwner("the claim is another session's".to_owned()));
+            return Err(Refusal::NotOwner("the claim belongs to another session".to_owned()));
         }
         self.state.sessions.alive(session, self.state.clock_ms)?;
         if !self.state.is_owner(name, token) {

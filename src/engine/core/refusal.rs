@@ -57,7 +57,7 @@ pub enum Refusal {
     RoleUnknown(String),
     /// The change would lock the caller out under the enforced rules, or would leave the cluster
     /// without an admin.
-    #[error("this would leave nobody, or not you, with the right to change the rules")]
+    #[error("this change would remove your own or the last admin's right to change the rules")]
     LocksOut,
     /// The TTL is out of its range.
     #[error("TTL is {actual_ms} ms, and must be {min_ms} to {max_ms} ms")]
@@ -70,7 +70,7 @@ pub enum Refusal {
         actual_ms: u64,
     },
     /// No such session: closed, expired and removed, or never opened.
-    #[error("session {0} is not known: it was closed, has expired, or never was")]
+    #[error("session {0} is unknown: it was closed, has expired, or never existed")]
     SessionUnknown(SessionId),
     /// The session's deadline has passed.
     #[error("session {0} has expired")]
@@ -80,7 +80,7 @@ pub enum Refusal {
     #[error("session {0} is attached to another connection")]
     AttachedElsewhere(SessionId),
     /// An earlier write on this connection wasn't applied, so later writes are refused.
-    #[error("write {sequence} doesn't follow write {last}, the last one that was done")]
+    #[error("write {sequence} doesn't follow write {last}, the last one that was applied")]
     PredecessorMissing {
         /// The request's sequence number.
         sequence: u64,
@@ -91,7 +91,7 @@ pub enum Refusal {
     #[error("session {0} can't be attached: the password is wrong, or it has none")]
     PasswordWrong(SessionId),
     /// The caller may not act for the session.
-    #[error("session {0} is somebody else's")]
+    #[error("session {0} belongs to another user")]
     SessionForeign(SessionId),
     /// Another session has this id.
     #[error("session {0} exists already")]
@@ -116,7 +116,7 @@ pub enum Refusal {
         newest: Revision,
     },
     /// The key is a claim, so only lock and election commands may change it.
-    #[error("key {0} is a claim of a lock or an election, and changes through those only")]
+    #[error("key {0} is a claim; change it through the lock or election calls")]
     KeyIsClaim(String),
     /// An ordinary key already exists where the claim's key would be.
     #[error("key {0} exists and is not a claim")]
@@ -160,9 +160,7 @@ pub enum Refusal {
     },
     /// The request is a retry. The original request was applied, but its reply was too large to
     /// keep; see [`crate::limits::RETRY_BYTES_MAX`]. The request isn't applied again.
-    #[error(
-        "the request was done, once, and the state was at revision {revision} after it; its reply was too large to be kept"
-    )]
+    #[error("the request was applied once, at revision {revision}, but its reply was too large to keep")]
     ReplyNotKept {
         /// The state's revision right after the original request; 0 if the original reply had no
         /// revision.

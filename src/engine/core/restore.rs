@@ -108,7 +108,9 @@ impl Restoring {
                 self.state.ends.set(&key, Some(end_ms));
                 Ok(())
             }
-            Record::Node(key, _) | Record::End(key, _) => Err(format!("node or end {} is there twice", readable(&key))),
+            Record::Node(key, _) | Record::End(key, _) => {
+                Err(format!("node or expiry time {} appears twice", readable(&key)))
+            }
             Record::Instance(instance) if self.state.instance == 0 && self.state.level >= LEVEL_INSTANCE => {
                 self.state.instance = instance;
                 Ok(())

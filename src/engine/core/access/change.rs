@@ -27,7 +27,7 @@ impl AccessChange {
             }
             Self::PutRole(Role { name, rules }) => {
                 if name.is_empty() {
-                    return Err(Refusal::InvalidName("a role has a name".to_owned()));
+                    return Err(Refusal::InvalidName("a role's name must not be empty".to_owned()));
                 }
                 check_limit("name bytes", name.len(), PRINCIPAL_BYTES_MAX)?;
                 check_limit("rules of a role", rules.len(), RULES_PER_ROLE_MAX)?;

@@ -74,7 +74,9 @@ impl Query for Page {
     fn answer(&self, state: &State) -> Result<RangeAnswer, Refusal> {
         self.range.check(query_level(state))?;
         if self.range.sort != Sort::Key || self.range.whole {
-            return Err(Refusal::InvalidArgument("pages come in the order of keys, and are never all".to_owned()));
+            return Err(Refusal::InvalidArgument(
+                "a paged read must be sorted by key, and can't ask for the whole range".to_owned(),
+            ));
         }
         fill(state, &self.range, false, &mut Budget(self.bytes_max.min(RANGE_BYTES_MAX)), Ties::Ascending)
     }

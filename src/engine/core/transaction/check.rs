@@ -124,13 +124,13 @@ fn check_put(put: &Put, level: u32) -> Result<(), Refusal> {
     let refuse = |why: &str| Err(Refusal::InvalidArgument(why.to_owned()));
     let Put { sequential, keep_value, keep_session, claim, anew, .. } = *put;
     if anew && (keep_value || keep_session || claim != PutClaim::Refuse) {
-        return refuse("a key that begins anew keeps nothing, and is no claim");
+        return refuse("a put that recreates a key can't keep its value or session, or be a claim");
     }
     if sequential && (keep_value || keep_session || claim != PutClaim::Refuse) {
-        return refuse("a sequential key is new: it keeps nothing, and is no claim");
+        return refuse("a sequential put can't keep a value or session, or be a claim");
     }
     if keep_value && !put.value.is_empty() {
-        return refuse("a put that keeps the value can't bring one");
+        return refuse("a put that keeps the value can't also give one");
     }
     if keep_session && put.session.is_some() {
         return refuse("a put that keeps the session can't name one");

@@ -270,7 +270,7 @@ fn check_may_end(state: &State, key: &[u8]) -> Result<(), Refusal> {
 }
 
 fn ends_with_session(key: &[u8]) -> Refusal {
-    Refusal::InvalidArgument(format!("key {} ends with its session, and can't have an end of its own", readable(key)))
+    Refusal::InvalidArgument(format!("key {} is bound to a session, so it can't have an expiry time", readable(key)))
 }
 
 /// Checks that a put may overwrite the existing key. The put may be refused if the existing key is
@@ -279,7 +279,7 @@ fn check_claim_before(put: &Put, session: Option<SessionId>, before: &PackedVers
     match (before.is_claim(), put.claim) {
         (true, PutClaim::Refuse) => refuse_claim(before),
         (true, _) if before.session() != session => {
-            Err(Refusal::NotOwner("the claim is another session's, and only that one changes it".to_owned()))
+            Err(Refusal::NotOwner("only the claim's own session can change it".to_owned()))
         }
         (true, _) => check_limit("claim value bytes", put.value.len(), CLAIM_VALUE_BYTES_MAX),
         (false, PutClaim::Join) => Err(Refusal::KeyNotClaim(readable(before.key()))),

@@ -7,6 +7,7 @@
 //! strategies that generate the logs.
 
 use std::fmt::Write as _;
+use std::sync::LazyLock;
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -15,8 +16,8 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use ringfence_core::query::{Stats, StatsAnswer};
 use ringfence_core::{
-    Claim, ClaimView, Command, Delete, Entry, KeyVersion, Mode, Op, OpReply, OpenSession, Outcome, Put, Reply, Request,
-    RequestId, SessionId, Span, State, Txn,
+    Claim, ClaimView, Command, Delete, Entry, KeyVersion, Mode, Op, OpReply, OpenSession, Outcome, Put, Refusal, Reply,
+    Request, RequestId, SessionId, Span, State, Txn,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -187,12 +188,21 @@ fn reply(out: &mut String, reply: &Reply) {
     }
 }
 
+/// Returns a refusal's message in the releases' wording, which their hashes include. The wording
+/// affects neither the state's hash nor its size, so it may change. Each line of `released.texts`
+/// has a reworded part, a `|`, and the released part.
+fn released_text(refusal: &Refusal) -> String {
+    static PARTS: LazyLock<Vec<(&str, &str)>> =
+        LazyLock::new(|| include_str!("released.texts").lines().map(|line| line.split_once('|').unwrap()).collect());
+    PARTS.iter().fold(refusal.to_string(), |text, (reworded, released)| text.replace(reworded, released))
+}
+
 /// Formats an entry's outcome in a form that doesn't depend on the names of types.
 fn outcome(out: &mut String, outcome: &Outcome) {
     for result in &outcome.replies {
         match result {
             Ok(given) => reply(out, given),
-            Err(refusal) => write!(out, "{refusal}").unwrap(),
+            Err(refusal) => out.push_str(&released_text(refusal)),
         }
         out.push('\n');
     }
