@@ -63,7 +63,7 @@ use error::unreadable;
 
 /// The minimum jump beyond the backup's revision, unless the operator chooses a jump. A cluster
 /// that makes 20 000 changes a second needs 14 hours to use this many revisions.
-const REVISION_JUMP: u64 = 1_000_000_000;
+pub const REVISION_JUMP: u64 = 1_000_000_000;
 /// The term and the index of the new cluster's snapshot. They equal those of the first entry after
 /// a normal founding.
 const FIRST: u64 = 1;

@@ -7,6 +7,8 @@ use clap::{
     builder::{OsStringValueParser, TypedValueParser},
 };
 use ringfence_input::typed;
+#[cfg(not(madsim))]
+pub use ringfence_raft::restore::REVISION_JUMP;
 
 use super::{
     ConfigError, Settings,
