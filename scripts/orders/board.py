@@ -60,4 +60,4 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:
-        """Keeps requests out of the terminal, which tells the story."""
+        """Keeps requests out of the terminal, which shows the demo's steps."""

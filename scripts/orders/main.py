@@ -1,4 +1,4 @@
-"""The story of scripts/demo-orders, once the programs are built."""
+"""Runs the demo of scripts/demo-orders, once the programs are built."""
 
 from __future__ import annotations
 

@@ -54,10 +54,10 @@ impl Connection {
 #[derive(Default)]
 pub struct Connections {
     last_number: AtomicU64,
-    all: Arc<Mutex<BTreeMap<u64, Known>>>,
+    all: Arc<Mutex<BTreeMap<u64, ScopedClient>>>,
 }
 
-type Known = (Client, Arc<Scope>);
+type ScopedClient = (Client, Arc<Scope>);
 
 impl Connections {
     /// Creates a client. Returns the client's handle, and the settings that another process needs
@@ -107,7 +107,7 @@ impl Connections {
     /// doesn't reach the cluster in time expires with its TTL.
     pub async fn release_all(&self) {
         let all: Vec<_> = self.all.lock().values().cloned().collect();
-        let release = |(client, scope): Known| async move {
+        let release = |(client, scope): ScopedClient| async move {
             scope.end().await;
             client.flush().await;
         };

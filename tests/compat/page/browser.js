@@ -1,4 +1,4 @@
-// One tab of Chromium that all stories share, and the checks that every screen must pass.
+// One tab of Chromium that all tests share, and the checks that every screen must pass.
 
 import assert from "node:assert/strict";
 import axe from "axe-core";
@@ -29,7 +29,7 @@ page.on(
   (request) => request.url().startsWith("http://127.0.0.1:") || faults.push(`it asks ${request.url()}`),
 );
 
-/** Removes the faults that a story has caused on purpose. */
+/** Removes the faults that a test has caused on purpose. */
 export const expectFaults = (pattern) => faults.push(...faults.splice(0).filter((fault) => !pattern.test(fault)));
 
 export const button = (name, within = page) => within.getByRole("button", { name, exact: true });

@@ -104,7 +104,7 @@ export async function threeMembers() {
         `cluster = "page"`,
         `node_id = ${id}`,
         `data_dir = "${home}/node${id}"`,
-        // With the defaults, a busy machine causes elections in the middle of a story.
+        // With the defaults, a busy machine causes elections in the middle of a test.
         "election_timeout_ms_min = 3000",
         "election_timeout_ms_max = 5000",
         addresses(id, "listen"),

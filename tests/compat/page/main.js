@@ -1,6 +1,6 @@
-// Uses the page in Chromium as an operator would, against real members. Each story builds on the
+// Uses the page in Chromium as an operator would, against real members. Each test builds on the
 // state that the earlier ones left. PICTURES is a directory for screenshots.
-//   node story.js SERVER CHROMIUM [PICTURES]
+//   node main.js SERVER CHROMIUM [PICTURES]
 
 import assert from "node:assert/strict";
 import { aWatchLosesNothingWhenItBreaks, foreignPagesAreRefused } from "./api.js";
@@ -13,7 +13,7 @@ import { aNarrowRoleSeesItsPart } from "./roles.js";
 import { anOperatorResumesStuckRuns } from "./runs.js";
 import { aNewcomerRunsThreeCommands, thePageIsSmall } from "./start.js";
 
-const STORIES = [
+const TESTS = [
   aNewcomerRunsThreeCommands,
   thePageIsSmall,
   anOperatorReleasesALockByKeyboard,
@@ -31,10 +31,10 @@ const STORIES = [
 
 try {
   const member = await oneMember();
-  for (const story of STORIES) {
-    await story(member);
+  for (const test of TESTS) {
+    await test(member);
     assert.deepEqual(faults, []);
-    console.log(`ok ${story.name}`);
+    console.log(`ok ${test.name}`);
   }
 } catch (error) {
   console.error(faults, page.url(), await page.locator("body").innerText());
