@@ -15,7 +15,7 @@ def machine(results: dict) -> str:
         return "The machine isn't known."
     return (
         f"{m['processor']}, {m['cores']} processors, {m['memory_gib']} GiB of memory, {m['system']}, {m['file_system']}. A write of 512 bytes and its sync take "
-        f"{m['sync_ms']} ms. Measured on {m['date']}, at {m['commit']}.{host(results)}"
+        f"{m['sync_ms']} ms.{host(results)}"
     )
 
 
