@@ -126,7 +126,8 @@ pub enum ClusterError {
     },
     /// A node is unhealthy, so restarting another node could lose the quorum.
     #[error(
-        "nothing was restarted, since not all nodes are well: {why}; see `scripts/cluster status`, and run `scripts/cluster up` to start stopped nodes"
+        "nothing was restarted, since not all nodes are healthy: {why}; see `scripts/cluster status`, and run \
+         `scripts/cluster up` to start stopped nodes"
     )]
     NotWhole {
         /// The node and its problem.

@@ -148,7 +148,7 @@ async fn run(arguments: Arguments) -> Result<(), ClusterError> {
         }
         Task::Resume { node } => {
             place.open()?.node(node)?.resume().await?;
-            println!("Node {node} goes on.");
+            println!("Node {node} was resumed.");
         }
         Task::Restart { node } => {
             let cluster = place.open()?;

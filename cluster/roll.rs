@@ -96,7 +96,7 @@ pub async fn roll(cluster: &Cluster, mut on_step: impl FnMut(&Step)) -> Result<(
 /// stalled disk is usually temporary. Fails at once if a node isn't running.
 async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
     all_run(cluster).map_err(|why| ClusterError::NotWhole { why })?;
-    match cluster.until("all nodes are well", cluster.nodes(), || whole(cluster)).await {
+    match cluster.until("all nodes are healthy", cluster.nodes(), || whole(cluster)).await {
         Err(ClusterError::TimedOut { last, .. }) => Err(ClusterError::NotWhole { why: last }),
         other => other,
     }

@@ -136,7 +136,7 @@ impl<R: Read> BackupReader<R> {
 }
 
 fn unknown_format(format: u32) -> io::Error {
-    let what = format!("it is of format {format}, and this version reads format {FORMAT}");
+    let what = format!("it has format {format}, and this version reads format {FORMAT}");
     io::Error::new(io::ErrorKind::Unsupported, what)
 }
 

@@ -37,7 +37,8 @@ pub fn check(address: &str) -> Result<(), String> {
 }
 
 fn unspecified() -> String {
-    "is an address to listen on, and others can't connect to it; name one under which they find this member".to_owned()
+    "is an address to listen on, and others can't connect to it; give an address at which they can reach this member"
+        .to_owned()
 }
 
 /// Checks a host name by RFC 1123, but allows underscores: at most 253 bytes, in labels of 1 to 63

@@ -40,7 +40,7 @@ fn read_all(input: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     input.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
-        let why = format!("it has more than {bytes_max} bytes, which is the most that is read here");
+        let why = format!("it has more than {bytes_max} bytes, which is the limit");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
     }
     Ok(bytes)

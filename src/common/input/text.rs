@@ -22,13 +22,13 @@ pub enum NotText {
     #[error("is UTF-16 without a byte-order mark; save it as UTF-8")]
     Unmarked,
     /// Invalid UTF-16 after a byte-order mark.
-    #[error("begins as UTF-16 and goes on as something else, or was cut off; save it as UTF-8")]
+    #[error("begins as UTF-16 but continues in another encoding, or was cut off; save it as UTF-8")]
     BrokenUtf16,
     /// UTF-32.
     #[error("is UTF-32; save it as UTF-8")]
     Utf32,
     /// Binary data, such as a program, an archive or a picture.
-    #[error("is no text: it has NUL bytes")]
+    #[error("is not text: it contains NUL bytes")]
     Binary,
 }
 

@@ -14,7 +14,7 @@ const QUOTES: &[(char, char)] = &[('"', '"'), ('\'', '\''), ('“', '”'), ('�
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unclear {
     /// An unmatched quote.
-    #[error("has a quote at one end alone; write it without quotes")]
+    #[error("has an unmatched quote; write it without quotes")]
     Quote,
     /// An unset variable.
     #[error("names the variable {0}, which is not set or empty; set it, or write the value itself")]
@@ -23,13 +23,13 @@ pub enum Unclear {
     #[error("has {0}, which only a shell understands; write the value itself")]
     Shell(&'static str),
     /// A comment after the value, as in an environment file.
-    #[error("has a # after a blank; no comment is allowed there: leave it out, or put quotes around all of the value")]
+    #[error("has a # after a space; comments aren't allowed there: leave it out, or quote the whole value")]
     Comment,
     /// A URL instead of a path.
-    #[error("is a URL; write the path alone")]
+    #[error("is a URL; write only the path")]
     Url,
     /// Another user's home directory.
-    #[error("begins with ~ and a name; write the whole path, or ./~ for a file that is called so")]
+    #[error("begins with ~ and a name; write the whole path, or ./~ for a file with that name")]
     Home,
     /// Invalid UTF-8.
     #[error("is not UTF-8; set it in UTF-8")]
@@ -124,7 +124,7 @@ fn with_variables(text: &str, variable: impl Fn(&str) -> Option<String>) -> Resu
         return Err(Unclear::Shell("a `"));
     }
     if text.contains("\\ ") {
-        return Err(Unclear::Shell("a \\ before a blank"));
+        return Err(Unclear::Shell("a \\ before a space"));
     }
     if has_percent_variable(text) {
         return Err(Unclear::Shell("%…%"));
@@ -211,7 +211,7 @@ mod tests {
             ("/data # on the large disk", Unclear::Comment),
             ("\"/data\" # on the large disk", Unclear::Comment),
             ("file:///data", Unclear::Url),
-            ("/my\\ data", Unclear::Shell("a \\ before a blank")),
+            ("/my\\ data", Unclear::Shell("a \\ before a space")),
             ("%HOME%/rf", Unclear::Shell("%…%")),
             ("d\u{fffd}t", Unclear::Encoding),
         ] {

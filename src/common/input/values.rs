@@ -44,7 +44,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 /// Like [`duration`], but refuses zero.
 pub fn positive_duration(text: &str) -> Result<Duration, String> {
     match duration(text)? {
-        Duration::ZERO => Err("it must be more than nothing; write for example 500ms, 10s, 1m30s".to_owned()),
+        Duration::ZERO => Err("it must be greater than zero; write for example 500ms, 10s, 1m30s".to_owned()),
         duration => Ok(duration),
     }
 }
@@ -94,7 +94,7 @@ pub fn session_id_or_none(text: &str) -> Result<u64, String> {
     if let Some(odd) = digits.chars().find(|digit| !digit.is_digit(radix)) {
         let cause = match odd.is_ascii_hexdigit() {
             true => format!("it has {} characters", digits.len()),
-            false => format!("`{}` is no digit", odd.escape_debug()),
+            false => format!("`{}` is not a digit", odd.escape_debug()),
         };
         return Err(format!("{cause}; {FORMS}"));
     }
@@ -160,7 +160,7 @@ mod tests {
             let error = duration(text).expect_err(text);
             assert!(error.contains(cause), "{text}: {error}");
         }
-        assert!(positive_duration("0").expect_err("nothing").contains("more than nothing"));
+        assert!(positive_duration("0").expect_err("nothing").contains("greater than zero"));
     }
 
     #[test]
@@ -199,9 +199,9 @@ mod tests {
             ("", "it is empty"),
             ("0x", "it is empty"),
             ("0", "no session has the id 0"),
-            ("+1", "`+` is no digit"),
-            ("12g", "`g` is no digit"),
-            ("1f0c9a7b-e23d", "`-` is no digit"),
+            ("+1", "`+` is not a digit"),
+            ("12g", "`g` is not a digit"),
+            ("1f0c9a7b-e23d", "`-` is not a digit"),
             ("1f0c9a7be23d44551", "it has 17 characters"),
             ("8000000000000000", "it is too large"),
             ("9223372036854775808", "it is too large"),

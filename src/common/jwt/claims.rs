@@ -39,15 +39,17 @@ impl Claims {
             return Err(format!("the token lacks its issuer: iss must be {issuer}").into());
         }
         if !is_or_has(&iss, &issuer) {
-            return Err(format!("the token is of another issuer: iss is {}, and must be {issuer}", quoted(&iss)).into());
+            return Err(
+                format!("the token is from another issuer: iss is {}, and must be {issuer}", quoted(&iss)).into()
+            );
         }
         if aud.is_null() {
-            return Err(format!("the token lacks its audience: aud must be or have {audience}").into());
+            return Err(format!("the token lacks its audience: aud must be or contain {audience}").into());
         }
         if !is_or_has(&aud, &audience) {
             let aud = quoted(&aud);
             return Err(
-                format!("the token is for another audience: aud is {aud}, and must be or have {audience}").into()
+                format!("the token is for another audience: aud is {aud}, and must be or contain {audience}").into()
             );
         }
         let (until, now) = (seconds("exp", &exp)?, now());

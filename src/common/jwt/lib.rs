@@ -34,7 +34,7 @@ use crate::{
 
 /// The error for a token whose signature matches none of the keys.
 pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
-const NO_OBJECT: &str = "the token's claims are no JSON object";
+const NO_OBJECT: &str = "the token's claims are not a JSON object";
 
 /// Maximum size of a key file. A larger one must be the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -191,7 +191,7 @@ impl Issuer {
         let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is not accepted here")?;
         if !self.allowed.contains(&header.alg) {
             let allowed = self.allowed.iter().map(|allowed| format!("{allowed:?}")).collect::<Vec<_>>().join(", ");
-            return Err(format!("the token is signed by {:?}, and must be by one of {allowed}", header.alg).into());
+            return Err(format!("the token is signed with {:?}, but must use one of {allowed}", header.alg).into());
         }
         let keys = self.keys.lock().keys.clone();
         let is_named = |key: &&Key| header.kid.is_some() && key.id == header.kid;
@@ -239,14 +239,14 @@ impl Issuer {
         match renewed {
             Ok(None) => keys.trouble = None,
             Ok(Some((new, contents))) => {
-                tracing::info!(keys = new.len(), "the keys of tokens were renewed");
+                tracing::info!(keys = new.len(), "the JWT keys were reloaded");
                 *keys = Keys { contents, keys: new.into(), trouble: None };
                 self.generation.fetch_add(1, Ordering::Release);
             }
             Err(error) => {
                 let trouble = Some(error.to_string());
                 if keys.trouble != trouble {
-                    tracing::warn!(%error, "the new keys of tokens can't be used; those from before are kept");
+                    tracing::warn!(%error, "the new JWT keys can't be used; the previous ones stay in use");
                     keys.trouble = trouble;
                 }
             }

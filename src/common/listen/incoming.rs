@@ -67,8 +67,8 @@ impl Incoming {
         if most < CONNECTIONS_MAX {
             FEW_FILES.call_once(|| {
                 tracing::warn!(
-                    "the system allows {files} open files, so that at most {most} connections are taken at a time; raise it with \
-                     ulimit -n or LimitNOFILE="
+                    "the system allows {files} open files, so at most {most} connections are accepted at a time; \
+                     raise it with ulimit -n or LimitNOFILE="
                 );
             });
         }

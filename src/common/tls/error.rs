@@ -21,7 +21,10 @@ pub enum TlsError {
         why: String,
     },
     /// The key doesn't match the certificate.
-    #[error("the key in {key} does not belong to the first certificate in {cert}; take the one that was made with it")]
+    #[error(
+        "the key in {key} does not belong to the first certificate in {cert}; use the key that the certificate was \
+         issued for"
+    )]
     Mismatch {
         /// The certificate's file.
         cert: String,

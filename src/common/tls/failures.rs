@@ -128,7 +128,7 @@ fn describe_for_client(error: &CertificateError, host: &str, ca: &str, refused: 
             let wrong = certificate(error, ca, refused);
             format!(
                 "{wrong}: name the CA that signed it, or ask whether this is the right server; the certificate of an intermediate CA \
-                 belongs into the server's file, behind its own"
+                 belongs in the server's file, after the server's certificate"
             )
         }
         CertificateError::NotValidForName => format!("is not for {host}: use a name that it is for"),

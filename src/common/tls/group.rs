@@ -39,7 +39,7 @@ impl fmt::Debug for Source {
 impl Source {
     /// Reads the PEM text, however the file was saved.
     fn read(&self) -> Result<Vec<u8>, TlsError> {
-        const WANTED: &str = "a PEM file is wanted, with lines such as -----BEGIN CERTIFICATE-----";
+        const WANTED: &str = "a PEM file is needed, with lines such as -----BEGIN CERTIFICATE-----";
         let form = |why: String| TlsError::Form { file: self.to_string(), why };
         let bytes = self.bytes()?;
         if bytes.iter().all(u8::is_ascii_whitespace) {
@@ -49,7 +49,7 @@ impl Source {
         // bytes.
         if let [0x30, 0x81..=0x84, ..] = bytes.as_slice() {
             let why = "is DER or PKCS#12, and not PEM; `openssl x509 -inform der`, `openssl pkey -inform der` and `openssl pkcs12 -nodes` \
-                       make PEM of them";
+                       convert them to PEM";
             return Err(form(why.to_owned()));
         }
         ringfence_input::pem(&bytes).map_err(|why| form(format!("{why}; {WANTED}")))

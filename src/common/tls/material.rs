@@ -194,7 +194,7 @@ fn describe_own_problem(error: &CertificateError, source: &Source, refused: &Ref
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             format!(
                 "is not signed by a CA of this group{}. The other members verify it against these CAs: name the CA that signed it, put \
-                 the certificate of an intermediate CA behind it in its file, or take another certificate",
+                 the certificate of an intermediate CA after it in its file, or take another certificate",
                 refused.signer()
             )
         }
@@ -202,8 +202,8 @@ fn describe_own_problem(error: &CertificateError, source: &Source, refused: &Ref
             let own = refused.chain.first().and_then(|own| Details::read(own)).and_then(|own| own.purposes);
             let names = own.map_or_else(String::new, |purposes| format!(" (it names {})", purposes.join(", ")));
             format!(
-                "is not for both directions: members dial and listen with it, so that its extended key usage{names}, if it has any, must \
-                 name server and client authentication (serverAuth, clientAuth)"
+                "is not for both directions: members use it as client and server, so its extended key usage{names}, \
+                 if it has any, must name server and client authentication (serverAuth, clientAuth)"
             )
         }
         other => reasons::certificate(other, &source.to_string(), Some(refused)),

@@ -119,8 +119,8 @@ fn describe_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
             )
         }
         Error::CaUsedAsEndEntity => {
-            "is a CA's own (basicConstraints CA:TRUE), and one with CA:FALSE is needed: let that CA sign another one, or make it with \
-             `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`"
+            "is a CA certificate (basicConstraints CA:TRUE), and one with CA:FALSE is needed: let that CA sign \
+             another one, or make it with `openssl req -x509 -addext basicConstraints=critical,CA:FALSE`"
                 .to_owned()
         }
         Error::EndEntityUsedAsCa => {
@@ -130,15 +130,20 @@ fn describe_webpki(error: &webpki::Error, own: Option<&Details>) -> String {
             "has more intermediate CAs above it than one of them allows (pathlen in its basicConstraints)".to_owned()
         }
         Error::NameConstraintViolation => {
-            "is for a name for which one of its CAs may not sign (nameConstraints): take another name, or another CA".to_owned()
+            "is for a name for which one of its CAs may not sign (nameConstraints): take another name, or another CA"
+                .to_owned()
         }
         Error::UnsupportedCriticalExtension => {
             let unknown = own.map(|own| own.unknown.join(", ")).filter(|unknown| !unknown.is_empty());
             let unknown = unknown.map_or_else(String::new, |unknown| format!(" ({unknown})"));
-            format!("has a critical extension that isn't known here{unknown}: have it signed without, or with it not critical")
+            format!(
+                "has a critical extension that isn't known here{unknown}: reissue it without the extension, or \
+                 mark the extension as not critical"
+            )
         }
         Error::EmptyEkuExtension => {
-            "has an extended key usage that names nothing: leave the extension out, or name serverAuth or clientAuth".to_owned()
+            "has an extended key usage that names nothing: leave the extension out, or name serverAuth or clientAuth"
+                .to_owned()
         }
         Error::SignatureAlgorithmMismatch => {
             "names two different algorithms for its one signature: have it signed again".to_owned()
@@ -160,7 +165,7 @@ pub(crate) fn shortcomings(own: &CertificateDer<'_>, serves: bool) -> Option<Str
     let purpose = if serves { "serverAuth" } else { "clientAuth" };
     let mut found = Vec::new();
     if own.is_ca {
-        found.push("it is a CA's own (basicConstraints CA:TRUE), and CA:FALSE is needed".to_owned());
+        found.push("it is a CA certificate (basicConstraints CA:TRUE), and CA:FALSE is needed".to_owned());
     }
     if let Some(purposes) = own.purposes.filter(|purposes| !purposes.iter().any(|named| named == purpose)) {
         found.push(format!("its extended key usage is {}, and {purpose} is needed", purposes.join(", ")));

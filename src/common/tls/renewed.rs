@@ -155,7 +155,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         let mut state = self.state.lock();
         let before = state.broken.take().filter(|(before, _)| *before == error);
         if let Some((_, false)) = &before {
-            tracing::error!(%error, "the new certificates can't be used; those from before are kept");
+            tracing::error!(%error, "the new certificates can't be used; the previous ones stay in use");
         }
         state.broken = Some((error, before.is_some()));
     }

@@ -106,7 +106,7 @@ fn valid_files_pass_and_errors_name_the_bad_file() {
     fs::write(files.path("junk"), b"-----BEGIN CERTIFICATE-----\n!!!!\n-----END CERTIFICATE-----\n").unwrap();
     assert!(error_of(&with("junk", "node.key", "ca.pem")).contains("junk can't be read as certificates"));
     fs::write(files.path("empty"), "\r\n").unwrap();
-    assert!(error_of(&with("node.pem", "node.key", "empty")).contains("empty is empty; a PEM file is wanted"));
+    assert!(error_of(&with("node.pem", "node.key", "empty")).contains("empty is empty; a PEM file is needed"));
     fs::write(files.path("node.der"), [0x30, 0x82, 1, 0, 0, 0]).unwrap();
     assert!(error_of(&with("node.der", "node.key", "ca.pem")).contains("node.der is DER or PKCS#12, and not PEM"));
     fs::write(files.path("cut"), b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n").unwrap();

@@ -84,8 +84,8 @@ pub enum AdminError {
     InvalidAddress(String),
     /// The learner is too far behind to vote, or doesn't answer.
     #[error(
-        "node {id} {}lacks {behind} entries of the log; a learner must answer, have taken some, and lack at most {limit}, unless the \
-         promotion is forced", if *.silent { "doesn't answer, and " } else { "" }
+        "node {id} {}lacks {behind} entries of the log; a learner must answer, have received some entries, and lack \
+         at most {limit}, unless the promotion is forced", if *.silent { "doesn't answer, and " } else { "" }
     )]
     LearnerLags {
         /// The learner.
@@ -99,8 +99,8 @@ pub enum AdminError {
     },
     /// Removing this voter would leave no live majority. Nothing was changed.
     #[error(
-        "without node {id} the cluster would stand still: {needed} of the voters left must answer, and {reachable} do; no answer from \
-         node {}", listed(.silent)
+        "without node {id} the cluster would lose its quorum: {needed} of the remaining voters must answer, and \
+         {reachable} do; no answer from node {}", listed(.silent)
     )]
     QuorumAtRisk {
         /// The voter that was to be removed.

@@ -196,7 +196,7 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
         Ok((own, _)) if own.is_empty() => Err(not_data("no server has ever started in it")),
         Ok((own, _)) => Ok(own),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(not_data("it isn't there")),
-        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(not_data("it is no directory")),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(not_data("it is not a directory")),
         Err(error) => Err(CheckError::of(directory, error)),
     }
 }
@@ -265,7 +265,7 @@ fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<
     if let Some(identity) = &identity {
         if identity.format > disk::FORMAT {
             let (found, newest) = (identity.format, disk::FORMAT);
-            let what = format!("it is of format {found}, and this version reads up to {newest}; run the newer version");
+            let what = format!("it has format {found}, and this version reads up to {newest}; run the newer version");
             return Err(io::Error::new(io::ErrorKind::Unsupported, what));
         }
         (report.cluster, report.node) = (identity.cluster, identity.node);

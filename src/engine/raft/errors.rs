@@ -18,7 +18,7 @@ pub enum StartError {
     Settings(String),
     /// The peer port's TLS files can't be used.
     #[cfg(not(madsim))]
-    #[error("the peer port can't have TLS: {0}")]
+    #[error("can't set up TLS on the peer port: {0}")]
     Tls(#[from] ringfence_tls::TlsError),
     /// The data directory can't be created, read or written.
     #[error("{path}: {error}; check that the directory exists and that this user may write to it", path = .path.display())]
@@ -61,7 +61,10 @@ pub enum StartError {
         expected: u64,
     },
     /// The data were written by a newer version.
-    #[error("{path} is of format {found}, and this version reads up to {newest}; run the newer version", path = .path.display())]
+    #[error(
+        "{path} has format {found}, and this version reads up to {newest}; run the newer version",
+        path = .path.display()
+    )]
     NewerFormat {
         /// The directory.
         path: PathBuf,
@@ -93,7 +96,7 @@ pub enum StartError {
         error: std::io::Error,
     },
     /// Raft refuses to start.
-    #[error("raft doesn't start: {0}")]
+    #[error("raft can't start: {0}")]
     Raft(String),
 }
 

@@ -166,7 +166,7 @@ impl Readmission {
         };
         // Don't send a snapshot with a later leader's entries under this leader's vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
-        let last = last.ok_or("another member leads by now")?;
+        let last = last.ok_or("another member is now the leader")?;
         self.network.readmit(id, addresses, vote, snapshot, start).await?;
         Ok(last.index)
     }
@@ -178,7 +178,7 @@ impl Readmission {
         let written = proposed.map_err(|_| "no majority of the other members answers")?;
         let barrier = written.map_err(|error| error.to_string())?.log_id;
         let of_vote = barrier.leader_id == vote.leader_id;
-        of_vote.then_some(barrier).ok_or_else(|| "this member leads in another term by now".to_owned())
+        of_vote.then_some(barrier).ok_or_else(|| "this member now leads in another term".to_owned())
     }
 
     /// Returns the newest snapshot, if it includes the entry `barrier`.

@@ -102,7 +102,8 @@ impl Guard {
                 StatusCode::MISDIRECTED_REQUEST,
                 "WRONG_HOST",
                 format!(
-                    "this member isn't known to browsers as {host:?}; if that is right, add the name to http_names in its configuration"
+                    "browsers may not address this member as {host:?}; to allow that, add the name to http_names in \
+                     its configuration"
                 ),
             ));
         }

@@ -74,7 +74,7 @@ impl Keys {
     async fn transact(&self, txn: Txn) -> Result<TxnResult> {
         match self.write(Op::txn(txn)).await? {
             OpResult::Txn(result) => Ok(result),
-            _ => Err(Failure::internal("a transaction returned another result")),
+            _ => Err(Failure::internal("a transaction returned an unexpected result")),
         }
     }
 

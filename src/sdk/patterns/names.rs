@@ -43,7 +43,7 @@ fn check_text(what: &str, text: &str, bytes_max: usize) -> Result<()> {
     let fault = if text.contains('~') {
         "contains ~, which separates a name from its records"
     } else if text.contains(char::is_whitespace) {
-        "contains a blank or a line end"
+        "contains a space or a line break"
     } else if text.contains(is_invisible) {
         "contains an invisible character"
     } else if text.split('/').any(|part| matches!(part, "." | "..")) {

@@ -22,7 +22,7 @@ pub fn with_commands(command: Command) -> Command {
     let completions = Command::new("completions")
         .about("Print a completion script for a shell")
         .after_help("Examples:\n  ringfenced completions bash > /etc/bash_completion.d/ringfenced")
-        .arg(shell.help("For which shell"));
+        .arg(shell.help("The shell to print the script for"));
     let directory = Arg::new("directory")
         .value_name("DIRECTORY")
         .required(true)

@@ -101,7 +101,7 @@ fn is_from_etcd(restored: &Restored) -> bool {
 fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) -> String {
     let Restored { backup, revision, keys, sessions, without_password } = restored;
     let from = match is_from_etcd(restored) {
-        true => format!("an etcd, revision {}", backup.revision),
+        true => format!("etcd, revision {}", backup.revision),
         false => {
             let taken = wall_time(backup.taken_wall_ms);
             // If the source is a data directory, the cluster's name is unknown, so print the
@@ -118,7 +118,7 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
          this one included"
     } else {
         "start this member first, then the others with the same cluster name and members, and with empty directories. They \
-         become voters by themselves. Restore no second member"
+         become voters by themselves. Don't restore a second member"
     };
     let mut lines = format!(
         "{directory} is the data directory of node {} of the new cluster {:?} ({:016x})\n\

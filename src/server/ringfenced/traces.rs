@@ -123,7 +123,8 @@ impl Collector {
                     SPANS_DROPPED.add(count);
                     if !std::mem::replace(&mut self.fails, true) {
                         let endpoint = &self.endpoint;
-                        tracing::warn!(%error, endpoint, "the collector takes no traces; check that it serves OTLP over gRPC at this address");
+                        tracing::warn!(%error, endpoint, "the collector doesn't accept traces; check that it serves \
+                             OTLP over gRPC at this address");
                     }
                 }
             }

@@ -151,10 +151,10 @@ async fn change_password(
         return Ok(access.set_password(name, Some(&read_password(password, name, true)?)).await?);
     }
     let present = if present.is_none() && !std::io::stdin().is_terminal() {
-        return Err(Failure::usage("only admins change passwords without the present one")
+        return Err(Failure::usage("only admins can change a password without giving the current one")
             .next("name a file with it: --present-password-file"));
     } else {
-        read_secret(present.as_deref(), &format!("Present password of {}", escape(name.as_bytes())))?
+        read_secret(present.as_deref(), &format!("Current password of {}", escape(name.as_bytes())))?
     };
     let new = read_password(password, name, true)?;
     access.change_password(name, &present, &new).await?;
@@ -329,7 +329,7 @@ pub async fn who_am_i(context: &Context) -> Done {
 fn who_line(me: &WhoAmI) -> String {
     let name = match me.principal.as_str() {
         _ if me.machine => "the machine's token: you may do everything through this member".to_owned(),
-        "" => "nobody in particular".to_owned(),
+        "" => "the anonymous user".to_owned(),
         name => escape(name.as_bytes()),
     };
     let roles =

@@ -206,7 +206,7 @@ fn status_lines(status: &ClusterStatus) -> String {
     status.members.iter().for_each(|member| lines.push_str(&certificate_lines(member, now_wall_ms)));
     for member in &status.members {
         for bounded in &member.bounded {
-            lines.push_str(&format!("node {}: asked for too much: {}\n", member.member.id, escape(bounded.as_bytes())));
+            lines.push_str(&format!("node {}: quota exceeded by {}\n", member.member.id, escape(bounded.as_bytes())));
         }
     }
     lines.trim_end().to_owned()
@@ -236,7 +236,7 @@ fn versions_line(members: &[MemberStatus]) -> &'static str {
     let mut builds = members.iter().filter(|member| member.reachable).map(|member| (&member.version, &member.commit));
     let first = builds.next();
     if builds.any(|build| Some(build) != first) {
-        "an upgrade is half done: members are of different versions\n"
+        "an upgrade is half done: members run different versions\n"
     } else {
         ""
     }
@@ -265,7 +265,7 @@ fn state_line(status: &ClusterStatus) -> Option<String> {
     let leader = knowing().find(|member| Some(member.member.id) == status.leader);
     let member = leader.or_else(|| knowing().next())?;
     let (taken, most) = (member.state_memory_bytes, member.state_bytes_max);
-    let whose = member.state_bytes_max_of.map_or_else(String::new, |id| format!(", which node {id} bears"));
+    let whose = member.state_bytes_max_of.map_or_else(String::new, |id| format!(", the limit of node {id}"));
     // Report the state as full once it is within 1/64 of the limit, because large writes are
     // already refused at that point.
     let full =

@@ -122,7 +122,7 @@ impl Context {
         match self.impatient().cluster().status(false).await {
             Ok(status) if was_removed(&status) => {
                 failure.message += &format!(" (node {} was removed from the cluster)", status.answered_by);
-                failure.next = "name the cluster's present members in --endpoints".to_owned();
+                failure.next = "name the cluster's current members in --endpoints".to_owned();
             }
             Ok(ClusterStatus { rescue: Some(rescue), .. }) => failure.next = rescue,
             Ok(status) if own_wait(&status).is_some() => {

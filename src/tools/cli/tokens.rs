@@ -131,7 +131,7 @@ fn looked_in() -> String {
     if others.is_empty() {
         return format!("there is no token in {place}");
     }
-    format!("{place} has tokens for {} alone", others.join(", "))
+    format!("{place} has tokens only for {}", others.join(", "))
 }
 
 /// Saves a token for these endpoints, in files that only this user can read.

@@ -203,7 +203,7 @@ impl CompareJson {
             let keys = [&self.key, &self.key_base64, &self.prefix, &self.prefix_base64];
             let alone = keys.iter().all(|key| key.is_none()) && self.targets() == 1;
             if !alone || relation != Relation::Equal {
-                return Err("`lock` and `holds` stand alone, and compare with = only".to_owned());
+                return Err("`lock` and `holds` take no other fields, and compare only with =".to_owned());
             }
             return Ok(Compare::holds(lock, token.0));
         }
@@ -344,7 +344,7 @@ impl PutJson {
         let mut options = PutOptions::new();
         match self.session {
             None => {}
-            Some(Session(0)) => return Err("0 is no session; leave `session` out for none".to_owned()),
+            Some(Session(0)) => return Err("0 is not a session id; leave `session` out for none".to_owned()),
             Some(Session(id)) => options = options.bind_id(id),
         }
         if self.sequential {
@@ -472,7 +472,8 @@ mod tests {
         assert!(wrong(r#"{"if":[{"key":"k","version":"1,000"}]}"#).contains("`1,000` is not a number"));
         assert!(wrong(r#"{"if":[{"key":"k","version":1.5}]}"#).contains("`1.5` is not a whole number"));
         assert!(
-            wrong(r#"{"then":[{"put":{"key":"k","value":"v","session":0}}]}"#).starts_with("then[0]: 0 is no session")
+            wrong(r#"{"then":[{"put":{"key":"k","value":"v","session":0}}]}"#)
+                .starts_with("then[0]: 0 is not a session id")
         );
     }
 
@@ -497,7 +498,7 @@ mod tests {
             (r#"{"if":[{"key":"k","holds":1}]}"#, "if[0]: `lock` and `holds` go together"),
             (
                 r#"{"if":[{"lock":"k","holds":1,"is":">"}]}"#,
-                "if[0]: `lock` and `holds` stand alone, and compare with = only",
+                "if[0]: `lock` and `holds` take no other fields, and compare only with =",
             ),
             (r#"{"if":[{"key":"k","key_base64":"aw==","version":0}]}"#, "if[0]: give one of key and key_base64"),
             (r#"{"then":[{"get":{"key":"k"}},{"put":{"key":"k"}}]}"#, "then[1]: `value` is missing"),

@@ -29,13 +29,13 @@ pub enum SyntaxError {
     #[error("unknown escape at column {0}; \\n \\t \\r \\0 \\\" \\' \\\\ \\xNN \\u{{N}} are known")]
     Escape(usize),
     /// Text right after a closing quote.
-    #[error("a blank or the end is expected after the quote, at column {0}")]
+    #[error("expected a space or the end of the argument after the quote, at column {0}")]
     AfterQuote(usize),
     /// The comparison's function is unknown.
-    #[error("`{0}` compares nothing; value, version, create, mod, session, holds, exists and absent do")]
+    #[error("unknown comparison `{0}`; use value, version, create, mod, session, holds, exists or absent")]
     Function(String),
     /// Brackets are missing or wrong.
-    #[error("`{function}` wants its {what} in brackets: {function}({what})")]
+    #[error("`{function}` needs its {what} in brackets: {function}({what})")]
     Brackets {
         function: String,
         /// The argument that belongs in the brackets: a key, or a lock's name.
@@ -48,7 +48,7 @@ pub enum SyntaxError {
     #[error("holds(…) takes = only: the token owns the lock, or it doesn't")]
     HoldsRelation,
     /// `exists` and `absent` take no operand.
-    #[error("`{0}(…)` stands alone, without a relation")]
+    #[error("`{0}(…)` takes no relation or value")]
     StandsAlone(String),
     /// The operand isn't a number.
     #[error("`{0}` is not a number from 0 to 18446744073709551615")]
@@ -65,17 +65,17 @@ pub enum SyntaxError {
         why: String,
     },
     /// No such operation.
-    #[error("`{0}` is no operation; put, get, list and delete are")]
+    #[error("unknown operation `{0}`; use put, get, list or delete")]
     Operation(String),
     /// An operation lacks an argument.
-    #[error("`{operation}` wants {wants}")]
+    #[error("`{operation}` needs {wants}")]
     Missing {
         operation: &'static str,
         /// The arguments that the operation needs.
         wants: &'static str,
     },
     /// An option that the operation doesn't accept.
-    #[error("`{operation}` doesn't know `{word}`; it takes {takes}")]
+    #[error("`{operation}` has no option `{word}`; it takes {takes}")]
     Option {
         operation: &'static str,
         /// The unknown option.

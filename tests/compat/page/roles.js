@@ -45,7 +45,7 @@ export async function aNarrowRoleSeesItsPart({ base, session, acquire }) {
   await sees("Your login has ended");
   await button("Use a token").click();
   await submit("Token", "something else");
-  await sees("the token isn't one of this cluster");
+  await sees("the token wasn't issued by this cluster");
   await submit("Token", token);
   await button("Release by force…").waitFor();
   await button("Menu").click();

@@ -220,7 +220,7 @@ async fn endpoints_and_certificates_are_accepted_as_env_files_write_them() {
         assert!(output.status.success(), "{endpoints}: {output:?}");
     }
     let output = run(address.to_owned(), "\"/ca.pem".to_owned(), &["kv", "list"]).await;
-    assert!(text(&output.stderr).contains("--cacert or RINGFENCE_CACERT has a quote at one end alone"), "{output:?}");
+    assert!(text(&output.stderr).contains("--cacert or RINGFENCE_CACERT has an unmatched quote"), "{output:?}");
 }
 
 fn ca_of(cluster: &TestCluster) -> std::path::PathBuf {

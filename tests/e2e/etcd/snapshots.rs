@@ -161,7 +161,7 @@ async fn a_snapshot_from_etcd_can_be_restored() {
         format!("cat {file} | {} restore - --config {config}", ringfence_harness::binaries::server().display());
     let done = tokio::process::Command::new("sh").args(["-c", &script]).output().await.unwrap();
     let said = String::from_utf8(done.stdout).unwrap();
-    assert!(said.contains("from an etcd, revision 70") && said.contains("2 users need a new password"), "{said}");
+    assert!(said.contains("from etcd, revision 70") && said.contains("2 users need a new password"), "{said}");
     new.revive(1).await;
     let refused = Cli::of(&new).fails(1, &["kv", "get", "a"]).await;
     assert_eq!(refused["error"], "FORBIDDEN", "rules stay enforced");

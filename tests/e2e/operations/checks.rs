@@ -136,7 +136,7 @@ async fn a_directory_in_use_or_without_data_is_refused() {
     let file = empty.path().join(".file");
     fs::write(&file, "").unwrap();
     for (none, why) in
-        [(empty.path(), "it is empty"), (&file, "no directory"), (&empty.path().join("nowhere"), "it isn't there")]
+        [(empty.path(), "it is empty"), (&file, "not a directory"), (&empty.path().join("nowhere"), "it isn't there")]
     {
         let (code, said) = check(none).await;
         assert_eq!(code, Some(3), "{said}");

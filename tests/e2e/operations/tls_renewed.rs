@@ -111,7 +111,7 @@ async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_fixed() {
         let cluster = &cluster;
         async move || {
             let log = cluster.node(1).log_tail(1000);
-            if log.matches("those from before are kept").count() >= count { Ok(()) } else { Err(log) }
+            if log.matches("the previous ones stay in use").count() >= count { Ok(()) } else { Err(log) }
         }
     };
     until("the complaint", complaints(2)).await;

@@ -214,7 +214,7 @@ async fn a_collector_that_is_gone_holds_nothing_up() {
         if dropped.is_some_and(|count| count != "0") { Ok(()) } else { Err(figures) }
     })
     .await;
-    assert!(std::fs::read_to_string(cluster.node(1).log()).unwrap().contains("the collector takes no traces"));
+    assert!(std::fs::read_to_string(cluster.node(1).log()).unwrap().contains("the collector doesn't accept traces"));
 }
 
 #[tokio::test]

@@ -90,7 +90,7 @@ async fn health_shows_a_lost_majority_and_fails_before_the_port_closes() {
     }
     let ((), answer) = tokio::join!(gateway.reports("has no majority"), gateway.ask("GET /", &[]));
     assert_eq!(answer.code, 200);
-    gateway.reports("counts consumers' requests alone").await;
+    gateway.reports("counts consumers' requests only locally").await;
 
     assert_eq!(ask(&gateway.admin, "GET", "/health").await.unwrap().code, 200);
     terminate(&gateway.process);

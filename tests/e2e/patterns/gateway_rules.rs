@@ -97,7 +97,7 @@ async fn keys_rotate_and_outlast_a_broken_url() {
     until("the broken document to be reported", async || {
         assert_eq!(code(1, "read").await, 401);
         let problems = gateway.admin("/health").await["problems"].to_string();
-        if problems.contains("the last known keys") { Ok(()) } else { Err(problems) }
+        if problems.contains("the last known JWT keys") { Ok(()) } else { Err(problems) }
     })
     .await;
     assert_eq!(code(2, "read").await, 200);

@@ -131,7 +131,7 @@ fn settings() -> Builder {
 
 fn too_many() -> Status {
     Status::resource_exhausted(format!(
-        "{LASTING_CALLS_MAX} calls of this connection wait or are streams; open another one"
+        "{LASTING_CALLS_MAX} waiting calls or streams are open on this connection; open another connection"
     ))
 }
 

@@ -196,7 +196,7 @@ impl Link {
             Ok(_) => {
                 pool.limiter().reached(&self.address);
                 if pool.troubles().over(&self.address) {
-                    tracing::info!(member = self.target, address = self.address, "the member is reached again");
+                    tracing::info!(member = self.target, address = self.address, "the member is reachable again");
                 }
             }
             Err(status) => {

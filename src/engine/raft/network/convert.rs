@@ -33,7 +33,7 @@ pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRe
     let entries = message.records.into_iter().map(record_from).collect::<Result<Vec<LogEntry>, _>>()?;
     let first = previous.map_or(0, |previous| previous.index.saturating_add(1));
     if (first..).zip(&entries).any(|(expected, entry)| entry.log_id.index != expected) {
-        return Err(DecodeError::Range("index of an entry, which doesn't follow on the one before it,"));
+        return Err(DecodeError::Range("index of an entry, which doesn't follow the previous one,"));
     }
     Ok(AppendEntriesRequest {
         vote: vote_from(message.vote.as_ref())?,

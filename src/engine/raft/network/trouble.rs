@@ -30,10 +30,10 @@ pub fn reason(status: &Status) -> String {
         // The HTTP/2 client gives this error when the server responds in an older protocol, such as
         // HTTP/1.
         _ if cause.contains("frame with invalid size") => {
-            "the server at that address speaks no gRPC, so it is no member's peer port".to_owned()
+            "the server at that address doesn't speak gRPC, so it is not a member's peer port".to_owned()
         }
         (Code::Unimplemented, "") => {
-            "that address is no member's peer port; is it the client port, or another service?".to_owned()
+            "that address is not a member's peer port; is it the client port, or another service?".to_owned()
         }
         (_, "") if cause.is_empty() => format!("it answers {:?}, and nothing else", status.code()),
         (_, "") => cause,
@@ -89,7 +89,7 @@ fn of_system(error: &io::Error) -> String {
         HostUnreachable | NetworkUnreachable => format!("there is no route to that host ({error})"),
         TimedOut => "no connection in time: the host is down, or packets to it are dropped".to_owned(),
         UnexpectedEof => {
-            "it closes the connection without an answer: it is stopping, or is no member's peer port".to_owned()
+            "it closes the connection without an answer: it is stopping, or is not a member's peer port".to_owned()
         }
         _ if error.to_string().contains("lookup address") => format!("the name can't be resolved ({error})"),
         _ => error.to_string(),

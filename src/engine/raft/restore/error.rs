@@ -57,8 +57,8 @@ pub enum RestoreError {
     },
     /// The backup comes from a cluster with the same name as the new one.
     #[error(
-        "the backup is of the cluster {0:?} itself; give the new one another name, for example {0}-2: members of the old one that \
-         still run, or come back, would mistake it for their own"
+        "the backup's cluster is also named {0:?}; give the new one another name, for example {0}-2: members of the \
+         old one that still run, or come back, would mistake it for their own"
     )]
     SameCluster(String),
     /// The revision jump is invalid.

@@ -72,7 +72,7 @@ pub fn verify(input: &mut dyn Read, cluster: u64) -> io::Result<()> {
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if it doesn't.
 pub fn expect_cluster(found: u64, cluster: u64) -> io::Result<()> {
-    if found == cluster { Ok(()) } else { Err(damaged(&format!("it is of another cluster, {found:016x}"))) }
+    if found == cluster { Ok(()) } else { Err(damaged(&format!("it belongs to another cluster, {found:016x}"))) }
 }
 
 /// Reads a snapshot of any cluster, and also returns that cluster's id.
@@ -90,7 +90,7 @@ fn open(input: &mut dyn Read) -> io::Result<(pb::SnapshotHeader, FrameReader<&mu
     let header = frames.next_frame()?.ok_or_else(|| frames.damaged("it has no header"))?;
     let header: pb::SnapshotHeader = codec::decode("snapshot header", &header)?;
     if !(1..=FORMAT).contains(&header.format) {
-        let what = format!("it is of format {}, and this version reads format {FORMAT}", header.format);
+        let what = format!("it has format {}, and this version reads format {FORMAT}", header.format);
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
     }
     Ok((header, frames))

@@ -127,8 +127,8 @@ mod tests {
             ("nbf", json!(now() + 3600), "the token isn't valid yet"),
             ("iss", Value::Null, r#"lacks its issuer: iss must be "issuer""#),
             ("iss", json!("issuer/"), r#"iss is "issuer/", and must be "issuer""#),
-            ("aud", Value::Null, r#"lacks its audience: aud must be or have "ringfence""#),
-            ("aud", json!(["other"]), r#"aud is ["other"], and must be or have "ringfence""#),
+            ("aud", Value::Null, r#"lacks its audience: aud must be or contain "ringfence""#),
+            ("aud", json!(["other"]), r#"aud is ["other"], and must be or contain "ringfence""#),
             ("sub", Value::Null, "names nobody: it lacks sub"),
             ("sub", json!(""), r#"names nobody: sub is """#),
             ("sub", json!(7), "names nobody: sub is 7"),
@@ -139,7 +139,7 @@ mod tests {
             assert!(why.contains(expected), "{why}, not {expected}");
         }
         assert!(why(&stranger.give("ES256", &good)).contains("signed by no key that is known here"));
-        assert!(why(&giver.give("ES384", &good)).contains("signed by ES384, and must be by one of ES256"));
+        assert!(why(&giver.give("ES384", &good)).contains("signed with ES384, but must use one of ES256"));
         for token in [giver.give("HS256", &good), giver.give("none", &good), "a.b.c".to_owned(), String::new()] {
             assert!(issuer.principal(&token).is_err(), "{token}");
         }

@@ -76,7 +76,7 @@ impl Identities {
                     Ok(principal) => principal,
                     Err(why) => return Principal::rejected(why),
                 },
-                None => return Principal::rejected("the token isn't one of this cluster"),
+                None => return Principal::rejected("the token wasn't issued by this cluster"),
             },
         };
         self.remember(token, &principal);

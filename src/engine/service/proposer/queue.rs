@@ -28,7 +28,7 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 pub struct Queue {
     budget: Size,
     waiting: Mutex<Waiting>,
-    /// Notified when `wanted` requests are queued.
+    /// Wakes the proposer once the queue holds the number of requests that it waits for.
     assembled: Notify,
 }
 

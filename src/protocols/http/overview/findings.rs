@@ -107,7 +107,7 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
         node: None,
         since_wall_ms: None,
         severity: Severity::Notice,
-        what: format!("A lock has been waited for during {minutes} minutes"),
+        what: format!("A client has been waiting for a lock for {minutes} minutes"),
         advice:
             "See who has it under Locks. If its owner hangs, stop the owner; release the lock by force only if the \
                  owner's writes are fenced by the token."
@@ -142,7 +142,7 @@ pub fn troubles(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> 
             None,
             Kind::Upgrade,
             Severity::Notice,
-            "An upgrade is half done: members are of different versions".to_owned(),
+            "An upgrade is half done: members run different versions".to_owned(),
             "Upgrade the remaining members. New features work once all members have them.",
         );
     }
@@ -196,7 +196,7 @@ fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Se
         let share = status.state_memory_bytes.saturating_mul(100) / most;
         let advice =
             "At the limit, new keys are refused. Delete what isn't needed, or raise state_bytes_max on all members.";
-        add(Kind::Memory, Severity::Warning, format!("Node {id} has {share} % of the keys that it may have"), advice);
+        add(Kind::Memory, Severity::Warning, format!("Node {id} uses {share} % of its memory limit for keys"), advice);
     }
 }
 
@@ -285,7 +285,7 @@ mod tests {
                 (Severity::Warning, "The certificate of node 1's peer port expires in 3 days"),
                 (Severity::Warning, "Node 2 doesn't answer: no answer"),
                 (Severity::Critical, "The disk of node 3 is full"),
-                (Severity::Notice, "An upgrade is half done: members are of different versions"),
+                (Severity::Notice, "An upgrade is half done: members run different versions"),
             ]
         );
     }

@@ -110,7 +110,7 @@ fn finding(visible: &Visible, queue: QueueRef<'_>, since_wall_ms: u64) -> Option
     let verb = if queue.waiting() == 1 { "waits" } else { "wait" };
     let lease = match visible.session(queue.claims().next()?.session) {
         Some(session) if visible.renewed_ms_ago(session) < session.ttl_ms / 3 * 2 => ", and its lease is alive",
-        Some(_) => ", and is late with renewing its lease",
+        Some(_) => ", and is late in renewing its lease",
         None => "",
     };
     Some(Finding {

@@ -40,7 +40,7 @@ impl fmt::Display for Failure {
                  with -Dzookeeper.sasl.client=false"
             ),
             Self::OtherMechanism => write!(f, "its SASL mechanism, such as Kerberos, isn't supported; use DIGEST-MD5"),
-            Self::Malformed => write!(f, "its SASL response isn't one of DIGEST-MD5 with qop=auth"),
+            Self::Malformed => write!(f, "its SASL response isn't valid for DIGEST-MD5 with qop=auth"),
             Self::UnknownUser(user) => write!(f, "zookeeper_sasl_jaas has no SASL user {user:?}"),
             Self::WrongPassword(user) => write!(f, "the password of the SASL user {user:?} is wrong"),
             Self::Over(limit) => limit.fmt(f),

@@ -10,8 +10,8 @@ pub(super) fn resume_watch(next: &mut u64) {
     plant!(WatchResumesLate => *next += 1);
 }
 
-/// Keeps the parts of a revision that a broken stream delivered, although the next stream sends
-/// them again. `events` is the number of events in these parts.
+/// Planted bug: after a stream breaks, keeps the partly received revision, so its events arrive
+/// twice. `events` is their number.
 pub(super) fn kept_parts<P: Default>(events: usize, parts: &mut P) -> Option<P> {
     if events > 0 {
         hit(marks::BROKE_BETWEEN_PARTS);

@@ -186,5 +186,5 @@ impl Dispatcher {
 }
 
 fn foreign() -> Trouble {
-    Trouble::unreached("the member belongs to another cluster than this client's")
+    Trouble::unreached("the member belongs to a different cluster than this client")
 }

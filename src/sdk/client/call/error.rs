@@ -21,7 +21,7 @@ pub enum Error {
     /// The client and the members don't trust each other's certificates, or only one side uses TLS.
     /// Nothing was sent. The error persists until the certificates or the client's settings are
     /// fixed.
-    #[error("no connection that both sides trust: {message}")]
+    #[error("can't establish a trusted connection: {message}")]
     Untrusted {
         /// The TLS failure at the last member tried, and how to fix it.
         message: String,

@@ -261,7 +261,8 @@ fn quotes_blanks_and_variables_in_values_are_resolved() {
     let refused = |variable: &str, value: &str| load(&["--dev"], &[(variable, value)]).unwrap_err().to_string();
     assert_eq!(
         refused("RINGFENCE_DATA_DIR", "\"/data"),
-        "environment RINGFENCE_DATA_DIR: data_dir is \"\\\"/data\", which has a quote at one end alone; write it without quotes"
+        "environment RINGFENCE_DATA_DIR: data_dir is \"\\\"/data\", which has an unmatched quote; write it \
+         without quotes"
     );
     assert!(refused("RINGFENCE_DATA_DIR", "$NOWHERE/rf").contains("names the variable NOWHERE, which is not set"));
     assert!(refused("RINGFENCE_NODE_ID", "$(hostname)").contains("node_id is \"$(hostname)\", which has $(…)"));

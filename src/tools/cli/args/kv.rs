@@ -56,7 +56,7 @@ Examples:
   ringfence kv delete config/ --prefix --prev      prints the deleted keys
   ringfence kv delete a --to m                     a <= key < m
 
-Deleting nothing is no error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
+Deleting nothing is not an error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
 and --to skip them, and report how many were skipped. To delete a claim, use `ringfence lock release`.
 
 A deletion is atomic, and covers at most 10000 keys. It is split into several revisions, from the last key

@@ -47,7 +47,7 @@ impl ImportError {
             return Self::Transient(format!("{side} has compacted the history that was needed next"));
         }
         if text.contains("user name is empty") {
-            let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", format!("{side} wants a login"));
+            let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", format!("{side} requires a login"));
             let step = match side {
                 "etcd" => "name a user that may read all keys: --from-user root",
                 _ => "log in as an admin: `ringfence login NAME`",

@@ -138,7 +138,7 @@ impl Report {
                 let object = Object::new().field("event", "followed").field("revision", revision);
                 object.field("newest", newest).field("changes", changes)
             };
-            self.output.either(object, || format!("{changes} changes more, up to revision {revision} of {newest}"))?;
+            self.output.either(object, || format!("{changes} more changes, up to revision {revision} of {newest}"))?;
         }
         Ok(())
     }

@@ -216,7 +216,7 @@ impl Auth {
                     Ok(answer) => Ok(Some(("token", answer.into_inner().token.parse().map_err(|_| unfit())?))),
                     Err(status) if status.message().contains("authentication is not enabled") => Ok(None),
                     Err(status) if status.message().contains("authentication failed") => {
-                        let why = format!("{side} doesn't take this password of {user:?}");
+                        let why = format!("{side} rejected the password of {user:?}");
                         let step = "check --from-user and --from-password-file; `etcdctl user list` shows the users";
                         Err(ImportError::Fatal(Failure::new(exit::REFUSED, "PASSWORD_WRONG", why).next(step)))
                     }

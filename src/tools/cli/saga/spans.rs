@@ -89,7 +89,7 @@ async fn send(exporter: SpanExporter, mut queued: mpsc::Receiver<SpanData>) {
     while queued.recv_many(&mut spans, BATCH_MAX).await > 0 {
         let sent = exporter.export(std::mem::take(&mut spans)).await;
         if let (Err(error), false) = (&sent, is_failing) {
-            tracing::warn!(%error, "the collector takes no spans; it must speak OTLP over gRPC");
+            tracing::warn!(%error, "the collector doesn't accept spans; it must speak OTLP over gRPC");
         }
         is_failing = sent.is_err();
         if queued.len() < BATCH_MAX && !queued.is_closed() {

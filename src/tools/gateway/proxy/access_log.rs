@@ -68,7 +68,7 @@ impl AccessLog {
     }
 
     pub fn problem(&self) -> Option<String> {
-        self.shared.trouble.lock().as_ref().map(|why| format!("the access log loses lines: {why}"))
+        self.shared.trouble.lock().as_ref().map(|why| format!("the access log is losing lines: {why}"))
     }
 
     /// Waits a short time for the last lines to be written.

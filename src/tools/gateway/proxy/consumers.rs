@@ -130,7 +130,7 @@ impl Consumers {
 
     pub fn problem(&self) -> Option<String> {
         self.trouble.lock().as_ref().map(|error| match error.is_transient() {
-            true => format!("this gateway counts consumers' requests alone: {error}"),
+            true => format!("this gateway counts consumers' requests only locally: {error}"),
             false => format!(
                 "routes with a limit for consumers refuse requests; check the rights on {}*: {error}",
                 self.prefix

@@ -193,7 +193,7 @@ impl Gateway {
         }
         if let Some(why) = issuer.and_then(Issuer::trouble).or_else(|| self.key_url.as_ref()?.trouble()) {
             problems.insert(match issuer.is_some_and(Issuer::has_keys) {
-                true => format!("the last known keys of tokens stay in use: {why}"),
+                true => format!("the last known JWT keys stay in use: {why}"),
                 false => format!("there are no keys for tokens: {why}"),
             });
         } else if issuer.is_some_and(|issuer| issuer.generation() > 0 && !issuer.has_keys()) {

@@ -138,7 +138,8 @@ mod tests {
     const TEXT: (&str, &[u8]) = ("content-type", b"text/plain");
     const JOB: (&str, &[u8]) = ("location", b"/job");
 
-    /// Returns how the worker interprets a response, as text. `kind` is `step`, `undo` or `poll`.
+    /// Describes what the worker does with this response. `kind` is the request's type: `step`,
+    /// `undo` or `poll`.
     fn meaning(format: u32, kind: &str, status: u16, header: (&str, &[u8]), body: &str) -> String {
         let step = "name = 'b', run = 'a:/b', undo = 'a:/c', refused = 402, done = 409, undo_done = 404";
         let file =

@@ -56,7 +56,7 @@ pub(super) fn method(value: &Value) -> Result<Method, String> {
 pub(super) fn statuses(value: &Value) -> Result<Vec<u16>, String> {
     let status = |value: &Value| {
         let status = text(value).parse().ok().filter(|status| (200..600).contains(status));
-        status.ok_or_else(|| format!("{value} is no status from 200 to 599; write a list like [402, 409]"))
+        status.ok_or_else(|| format!("{value} is not a status from 200 to 599; write a list like [402, 409]"))
     };
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().map(status).collect()
 }

@@ -276,7 +276,9 @@ impl FileStep {
         let header = |(name, value): (&String, &String)| {
             let has_field = ["{input", "{result", "{run."].iter().any(|field| value.contains(field));
             let header = match format {
-                Format::Two if has_field => Err("fields of the run may stand only in the URL and the body".to_owned()),
+                Format::Two if has_field => {
+                    Err("fields of the run are allowed only in the URL and the body".to_owned())
+                }
                 _ => fields::header(name, value, scope.variable),
             };
             header.map_err(|why| mistake(headers, format!("header `{name}`: {why}")))

@@ -32,10 +32,10 @@ impl Target {
     pub(super) fn parse(Text(mut pieces): Text) -> Result<Self, String> {
         let text = sample(&Text(pieces.clone()));
         let has_fields = pieces.len() > 1 || matches!(pieces[..], [Piece::Field(_)]);
-        let misplaced = "a field may stand only in the path or the query, after the host's slash";
+        let misplaced = "a field is allowed only in the path or the query, after the host's slash";
         let (before, after) = text.split_once(":/").ok_or(if has_fields { misplaced } else { FORMS })?;
         if text.contains(char::is_whitespace) {
-            return Err("it contains a blank; in a path, write %20".to_owned());
+            return Err("it contains a space; in a path, write %20".to_owned());
         }
         let is_http = ["http", "https"].iter().any(|scheme| before.eq_ignore_ascii_case(scheme));
         let (origin, length) = match (is_http, after.strip_prefix('/')) {

@@ -89,7 +89,7 @@ impl Field {
                 })?;
                 (vec![root, step], rest)
             }
-            _ => return Err(format!("it has braces around something that is no field; {FIELDS}")),
+            _ => return Err(format!("it has braces around something that is not a field; {FIELDS}")),
         };
         let path = start.into_iter().chain(rest.split('.').filter(|name| !name.is_empty()));
         Ok(Self::Path(path.map(str::to_owned).collect()))
@@ -170,7 +170,7 @@ impl Text {
                 continue;
             }
             let closed = rest.strip_prefix('{').and_then(|rest| rest.split_once('}'));
-            let (name, after) = closed.ok_or_else(|| format!("a brace has no partner; {FIELDS}"))?;
+            let (name, after) = closed.ok_or_else(|| format!("it has an unmatched brace; {FIELDS}"))?;
             text = after;
             if before.ends_with('$') {
                 literal.pop();

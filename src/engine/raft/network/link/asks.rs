@@ -97,7 +97,8 @@ impl CallLink {
                 calling
             }))
         });
-        let ended = |ended: Result<Dialled, _>| ended.unwrap_or_else(|_| Err(Status::unavailable("the server stops")));
+        let ended =
+            |ended: Result<Dialled, _>| ended.unwrap_or_else(|_| Err(Status::unavailable("the server is stopping")));
         dialled.map(ended).boxed().shared()
     }
 

@@ -115,7 +115,7 @@ impl Source {
 fn failed(code: i32) -> ImportError {
     const LOGIN_REQUIRED: i32 = -124;
     if code == LOGIN_REQUIRED {
-        let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", "ZooKeeper wants a login");
+        let failure = Failure::new(exit::REFUSED, "UNIDENTIFIED", "ZooKeeper requires a login");
         return failure.next("give --from-user or --from-cert; the import can't log in with SASL").into();
     }
     ImportError::Transient(format!("ZooKeeper says: {} ({code})", code::describe(code)))
