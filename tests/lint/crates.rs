@@ -6,7 +6,7 @@ use toml::{Table, Value};
 
 use crate::{
     measure,
-    tree::{Source, manifests},
+    tree::{Source, manifests, root},
 };
 
 /// The groups of crates. A crate may depend on crates in its own group, and in the groups listed
@@ -214,4 +214,25 @@ fn a_client_layer_that_looks_up_is_found() {
         client_layers_that_look_up(&source("use crate::session::Lease;\nlet a = crate::Client::new();\n")).len(),
         2
     );
+}
+
+/// Finds the debug assertions that the simulation's build leaves out.
+pub fn unsimulated_assertions(sources: &[Source]) -> Vec<String> {
+    let manifest = std::fs::read_to_string(root().join("Cargo.toml")).expect("the workspace's manifest");
+    let manifest: Table = toml::from_str(&manifest).expect("a manifest is TOML");
+    let overrides = &manifest["profile"]["simulation"]["package"];
+    let asserts = |name: &str| overrides.get(name).and_then(|set| set.get("debug-assertions")) == Some(&true.into());
+    let without: Vec<String> =
+        folders().into_iter().filter_map(|(name, folder)| (!asserts(&name)).then_some(folder)).collect();
+    let never_simulated = ["src/tools/", "cluster/", "tests/"];
+    let simulated = sources.iter().filter(|source| {
+        let is_in = |folder: &str| source.path.starts_with(folder);
+        !source.is_test() && !never_simulated.into_iter().any(is_in) && without.iter().any(|folder| is_in(folder))
+    });
+    let lines = simulated.flat_map(|source| {
+        let macros = ["debug_assert!", "debug_assert_eq!", "debug_assert_ne!"];
+        let lines = measure::code(&source.text).filter(move |(_, line)| macros.iter().any(|name| line.contains(name)));
+        lines.map(|(number, _)| format!("{}:{number}", source.path))
+    });
+    lines.collect()
 }

@@ -161,6 +161,16 @@ fn the_api_reference_is_current() {
 }
 
 #[test]
+fn the_simulation_checks_all_debug_assertions() {
+    let of = |path: &str| [Source { path: path.to_owned(), text: "debug_assert!(ready);\n".to_owned() }];
+    assert_eq!(crates::unsimulated_assertions(&of("src/engine/codec/lib.rs")).len(), 1);
+    none_of(
+        crates::unsimulated_assertions(&sources()),
+        "Give these crates `debug-assertions = true` under `[profile.simulation.package]` in Cargo.toml.",
+    );
+}
+
+#[test]
 fn the_core_is_pure() {
     none_of(impure(&sources()), "The core knows no clock, file, thread or network.");
 }
