@@ -363,7 +363,7 @@ impl Trial {
             bail!("the check reports damage after an interrupted first start: {what}");
         }
         let mut worker = Worker::open(&self.image)?;
-        let found = worker.look().await?;
+        let found = worker.read_back().await?;
         worker.close().await;
         cut.promise.check(cut.doing, &found, torn).map_err(|what| anyhow!(what))
     }

@@ -183,7 +183,7 @@ impl Worker {
     ///
     /// # Errors
     /// If something can't be read.
-    pub async fn look(&mut self) -> Result<Found> {
+    pub async fn read_back(&mut self) -> Result<Found> {
         let log = &mut self.disk.log;
         let state = log.get_log_state().await?;
         let mut entries = Vec::new();
@@ -311,7 +311,7 @@ impl Life {
         recording.note(Note::Begun);
         let mut worker = Worker::open(root)?;
         recording.note(Note::Done);
-        let found = worker.look().await?;
+        let found = worker.read_back().await?;
         check(&found)?;
         life.before = worker.promise.clone();
         for _ in 0..steps.unwrap_or_else(|| load.steps()) {

@@ -194,7 +194,7 @@ impl Round {
         let target = Arc::new(ProcessTarget::new(field.clone(), plan.net.clone(), disks, controls(plan)?));
         let scroll = Scroll::default();
         let there = field.watcher.handle();
-        let mut watching = vec![tokio::spawn(watcher::look(field.clone()))];
+        let mut watching = vec![tokio::spawn(watcher::watch_exits(field.clone()))];
         for id in field.servers.ids() {
             watching.push(there.spawn(watcher::watch(field.clone(), id)));
             watching.push(there.spawn(scroll::follow(field.clone(), scroll.clone(), id)));

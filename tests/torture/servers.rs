@@ -188,7 +188,7 @@ impl Servers {
     }
 
     /// Checks whether a server has exited by itself.
-    pub async fn look(&self) {
+    pub async fn check_exits(&self) {
         for (id, life) in &self.inner.lives {
             let Some((node, _)) = self.of(*id) else { continue };
             let Ok(_turn) = life.turn.try_lock() else { continue };
@@ -286,7 +286,7 @@ mod tests {
         // Two disk faults overlap. The second fault ends while the first continues, and tries to
         // restart the server before the server's exit has been noticed.
         assert!(!servers.boot(1, || false).await);
-        servers.look().await;
+        servers.check_exits().await;
         assert_eq!((servers.notes().len(), servers.wrong()), (1, Vec::new()));
 
         // The next process had no disk fault, so its exit is a failure, even if the exit is noticed

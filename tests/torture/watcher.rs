@@ -97,9 +97,9 @@ fn heard(field: &Field, id: u64, life: u32, status: &MemberStatus) {
 }
 
 /// Keeps checking whether a server has exited by itself.
-pub async fn look(field: Arc<Field>) {
+pub async fn watch_exits(field: Arc<Field>) {
     loop {
-        field.servers.look().await;
+        field.servers.check_exits().await;
         tokio::time::sleep(ASK_EVERY).await;
     }
 }
