@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn refusals_name_the_cause() {
         let long = "x".repeat(513);
-        let names = [("", "empty"), ("a~b", "~"), ("a b", "blank"), ("/a", "slash"), ("a//b", "slash")];
+        let names = [("", "empty"), ("a~b", "~"), ("a b", "space"), ("/a", "slash"), ("a//b", "slash")];
         for (name, cause) in names.into_iter().chain([("\u{feff}a", "invisible"), ("a/..", "HTTP"), (&long, "512")]) {
             assert!(check_name(name).unwrap_err().to_string().contains(cause), "{name:?}");
         }

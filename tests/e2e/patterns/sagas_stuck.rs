@@ -54,7 +54,7 @@ async fn unreadable_input_is_kept_and_can_be_corrected() {
     let _worker = scene.work(saga(1, &STEPS)).await;
     let (good, large) = (r#"{"notes":[]}"#, format!("{:?}", "x".repeat(70_000)));
     let inputs = [("1", "{tea", "not JSON"), ("2", "{}", "missing field `notes`"), ("3", &large, "limit is 65536")];
-    let ids = [("a/b", good, "slash"), ("a b", good, "blank"), ("a~b", good, "~"), ("", good, "empty")];
+    let ids = [("a/b", good, "slash"), ("a b", good, "space"), ("a~b", good, "~"), ("", good, "empty")];
     for (id, input, cause) in inputs.into_iter().chain(ids) {
         scene.put(&format!("new/{id}"), input).await;
         scene.stuck(id, Stuck::Input, cause).await;

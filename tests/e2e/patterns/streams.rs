@@ -84,7 +84,7 @@ async fn one_writer_wins_each_version_and_folds_reach_the_past() {
 async fn bad_input_is_refused_with_its_cause() {
     let cluster = TestCluster::start(1).await;
     let (client, stock) = (cluster.client().await, store(&cluster).await);
-    for (name, cause) in [("", "empty"), ("a/", "slash"), ("a b", "blank"), ("a~b", "~")] {
+    for (name, cause) in [("", "empty"), ("a/", "slash"), ("a b", "space"), ("a~b", "~")] {
         fails(stock.append(name, Expected::Any, added([1])).await, cause);
         fails(Streams::at(&client, name).version("tea").await, cause);
         fails(stock.react(name, |_, then| async { Ok(then) }).ready().await, cause);
