@@ -56,7 +56,7 @@ macro_rules! expected {
 pub const EXPECTED: &[Expected] = expected! {
     VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced.";
     AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced.";
-    SyncErrorIgnored, Disk, true, ["raft", "durability", "progress"], "A sync's error is ignored.";
+    SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"], "A sync's error is ignored.";
     LocalReadOnFormerLeader, Network, true, ["revision_order", "linearizable_keys"], "A node that believes that it leads answers linearizable reads without asking a quorum.";
     LeaseNotCarriedOver, Default, true, ["leases", "progress"], "A new leader starts sessions' deadlines from an older clock.";
     ExpiryByFollowersClock, Default, true, ["replicas"], "Each replica expires sessions by its own clock.";

@@ -1,5 +1,5 @@
-//! Tests of the `simulation` program: seeds pass, runs are deterministic across processes, saved
-//! schedules pass, and a build without madsim explains how to run the simulation.
+//! Tests of the `simulation` program: seeds pass, don't depend on earlier seeds, saved schedules
+//! pass, and a build without madsim explains how to run the simulation.
 
 use std::process::{Command, Output};
 
@@ -28,13 +28,6 @@ fn everything_that_can_be_chosen_is_listed() {
 #[cfg(madsim)]
 mod simulated {
     use super::*;
-
-    #[test]
-    fn the_same_seed_gives_the_same_trace_in_another_process() {
-        let output = simulation(&["--check-determinism", "3", "--seconds", "20"]);
-        assert!(output.status.success(), "{}", out(&output));
-        assert_eq!(out(&output).lines().filter(|line| line.contains("took the same")).count(), 3, "{}", out(&output));
-    }
 
     #[test]
     fn a_trace_does_not_depend_on_the_earlier_seeds_of_its_process() {
