@@ -42,7 +42,7 @@ pub enum SyntaxError {
         what: &'static str,
     },
     /// A relation is missing or unknown.
-    #[error("after `{0}(…)` one of = != < > is expected")]
+    #[error("`{0}(…)` needs one of = != < >; there is no <= or >=")]
     Relation(String),
     /// `holds` was used with a relation other than `=`.
     #[error("holds(…) takes = only: the token owns the lock, or it doesn't")]

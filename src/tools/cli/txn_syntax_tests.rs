@@ -109,7 +109,7 @@ fn escaped_output_parses_back_as_a_quoted_word() {
 #[test]
 fn the_message_names_the_argument() {
     let error = txn(&["version(k)".to_owned()], &[], &[]).expect_err("no relation");
-    assert_eq!(error.to_string(), "--if 'version(k)': after `version(…)` one of = != < > is expected");
+    assert_eq!(error.to_string(), "--if 'version(k)': `version(…)` needs one of = != < >; there is no <= or >=");
 }
 
 #[test]

@@ -217,17 +217,18 @@ impl Wait<'_> {
 
     fn not_granted(&self, error: Error) -> Failure {
         let what = self.request.words();
-        let hint = "`ringfence lock show NAME` shows its owners and waiters; --wait waits longer";
+        let hint = |waiting: &str| format!("`ringfence lock show NAME` shows its owners and waiters; {waiting}");
         match (error, self.request.wait) {
             (Error::Timeout { .. } | Error::LockHeld { .. }, Some(wait)) if !wait.is_zero() => {
                 let wait = humantime::format_duration(wait);
                 Failure::new(exit::NOT_GRANTED, "WAIT_TIMEOUT", format!("{what} was not granted within {wait}"))
-                    .next(hint)
+                    .next(hint("--wait waits longer"))
             }
             (Error::LockHeld { message }, _) => {
                 let name = format!("{:?}: ", self.request.names().collect::<Vec<_>>().join(" + "));
                 let why = message.strip_prefix(&name).unwrap_or(&message);
-                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}")).next(hint)
+                Failure::new(exit::NOT_GRANTED, "LOCK_HELD", format!("{what} is not free: {why}"))
+                    .next(hint("`lock acquire` and `lock run` can wait"))
             }
             (error @ (Error::SessionLost { .. } | Error::NotHeld { .. }), _) => {
                 let message = format!("the claim to {what} was lost while it waited: {error}");

@@ -22,7 +22,7 @@ pub struct ReadArgs {
 #[derive(Debug, Clone, Copy, Args)]
 pub struct TtlArgs {
     /// Session TTL: if `ringfence` dies, the cluster frees the session's claims after this time;
-    /// 500ms to 1day.
+    /// at least 500ms. More than 100 years counts as 100 years.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
 }

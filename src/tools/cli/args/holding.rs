@@ -10,7 +10,8 @@ use crate::values::{duration, name, positive_duration};
 /// How long a claim may last.
 #[derive(Debug, Clone, Copy, Args)]
 pub struct LeaseArgs {
-    /// Session TTL: if `ringfence` dies, the cluster frees the lock after this time; 500ms to 1day.
+    /// Session TTL: if `ringfence` dies, the cluster frees the lock after this time; at least
+    /// 500ms. More than 100 years counts as 100 years.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub ttl: Duration,
     /// Maximum time to hold the lock, counted from the grant. After that, the lock counts as lost.
