@@ -9,6 +9,7 @@
 //! - Level 2 adds nested transactions, attached sessions, users and roles.
 //! - Level 3 adds the tree of nodes, and keys that expire.
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
+//! - Level 5 adds the calls of a claim.
 
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
@@ -18,7 +19,7 @@ use crate::tree::acl::Identity;
 use crate::tree::command::{Lifetime, Tree, TreeOp};
 
 /// The newest level that this version understands.
-pub const LEVEL_NEWEST: u32 = 4;
+pub const LEVEL_NEWEST: u32 = 5;
 
 /// The level that adds nested transactions, claims created by a put, attached sessions, users and
 /// roles.
@@ -38,6 +39,9 @@ pub const LEVEL_INSTANCE: u32 = 4;
 /// session's keys span several entries.
 pub const LEVEL_LARGE_TREE: u32 = 4;
 
+/// The level at which a claim keeps the ids of the calls that asked for it.
+pub const LEVEL_CALLS: u32 = 5;
+
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as
 /// damage.
@@ -45,7 +49,8 @@ pub const fn file_format(level: u32) -> u32 {
     match level {
         ..LEVEL_TREE => 1,
         LEVEL_TREE => 2,
-        LEVEL_INSTANCE.. => 3,
+        LEVEL_INSTANCE => 3,
+        LEVEL_CALLS.. => 4,
     }
 }
 
