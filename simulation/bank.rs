@@ -54,6 +54,7 @@ macro_rules! expected {
 
 /// All mistakes.
 pub const EXPECTED: &[Expected] = expected! {
+    LastCallTakesClaim, Default, true, ["one_owner"], "The last call to arrive takes a claim over, and withdraws another call's grant.";
     VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced.";
     AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced.";
     SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"], "A sync's error is ignored.";

@@ -70,6 +70,7 @@ enum SimulatedKind {
     RawWatcher,
     Archivist,
     Contender,
+    Resender,
     Inspector,
     Expirer,
     ZooKeeperPipeliner,
@@ -199,7 +200,7 @@ fn technique(kind: Kind) -> Option<Technique> {
 }
 
 #[cfg(madsim)]
-fn commands(weights: &Weights) -> [(Kind, u64); 13] {
+fn commands(weights: &Weights) -> [(Kind, u64); 14] {
     let commands = &weights.commands;
     [
         (SimulatedKind::Transactor, commands.transactors),
@@ -215,6 +216,7 @@ fn commands(weights: &Weights) -> [(Kind, u64); 13] {
         (SimulatedKind::Repeater, commands.ruled.min(1)),
         (SimulatedKind::Intruder, commands.ruled.min(1)),
         (SimulatedKind::Listener, commands.contenders.min(2)),
+        (SimulatedKind::Resender, commands.resenders),
     ]
     .map(|(kind, number)| (Kind::Command(kind), number))
 }
@@ -311,6 +313,7 @@ fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = (
         SimulatedKind::RawWatcher => Box::pin(raw_watches::raw_watcher(worker)),
         SimulatedKind::Archivist => Box::pin(backups::archivist(worker)),
         SimulatedKind::Contender => Box::pin(super::plain::contender(worker)),
+        SimulatedKind::Resender => Box::pin(super::plain::resender(worker)),
         SimulatedKind::Inspector => Box::pin(super::plain::inspector(worker)),
         SimulatedKind::Expirer => Box::pin(ends::expirer(worker)),
         SimulatedKind::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),

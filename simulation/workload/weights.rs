@@ -76,6 +76,8 @@ pub struct Commands {
     pub contenders: u64,
     /// Workers that list and describe locks, sessions and members.
     pub lookers: u64,
+    /// Workers that send one request for a lock several times, and cancel the late copies.
+    pub resenders: u64,
 }
 
 /// The shortest TTL that the cluster allows, in milliseconds.
@@ -184,9 +186,10 @@ impl Weights {
             archivists,
             contenders,
             lookers,
+            resenders,
         } = self.commands;
         let commanding = transactors + claimers + connected + ruled + operators + raw_watchers + archivists;
-        known + commanding + contenders + lookers + self.breakers
+        known + commanding + contenders + lookers + resenders + self.breakers
     }
 
     /// Returns a worker's usual pause between two calls.
@@ -210,6 +213,7 @@ impl Commands {
             archivists: some(rng, 0.4, 1, 1),
             contenders: some(rng, 0.4, 1, 6),
             lookers: some(rng, 0.4, 1, 2),
+            resenders: some(rng, 0.9, 2, 3),
         }
     }
 }

@@ -18,7 +18,7 @@ export class UnavailableError extends RingfenceError {}
 /** The client and the members don't trust each other's certificates. */
 export class UntrustedError extends RingfenceError {}
 
-/** The write may have been done. Check before you repeat it. */
+/** The write may still take effect. Repeat it only if it compares the revision. */
 export class UnknownOutcomeError extends RingfenceError {}
 
 /** The timeout passed while others held the lock, or before a read was answered. */

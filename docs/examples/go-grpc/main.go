@@ -102,13 +102,15 @@ func repeat[Answer any](ctx context.Context, call func(attempt uint64) (Answer, 
 	}
 }
 
-func work(ctx context.Context, kv pb.KvClient, name string, token uint64) {
+func work(ctx context.Context, kv pb.KvClient, name string, session, token uint64) {
 	// Fails once the token no longer owns the lock.
 	save := func(step int) bool {
 		put := &pb.PutRequest{Key: []byte("work/" + name), Value: fmt.Appendf(nil, "%d %d", token, step)}
 		write := &pb.TxnRequest{
 			Compare: []*pb.Compare{{Key: []byte(name), Target: &pb.Compare_Holds{Holds: token}}},
 			Then:    []*pb.TxnOp{{Op: &pb.TxnOp_Put{Put: put}}},
+			// Keeps a late copy of this write from undoing the next step.
+			RequestId: &pb.RequestId{SessionId: session, Sequence: uint64(step)},
 		}
 		return repeat(ctx, func(uint64) (*pb.TxnResponse, error) { return kv.Txn(ctx, write) }).Succeeded
 	}
@@ -197,7 +199,7 @@ func main() {
 		return pb.NewElectionClient(conn).Campaign(ctx, request)
 	}).GetClaim()
 	fmt.Println("ours, with token", claim.Token)
-	work(ctx, pb.NewKvClient(conn), os.Args[2], claim.Token)
+	work(ctx, pb.NewKvClient(conn), os.Args[2], session, claim.Token)
 	repeat(ctx, func(uint64) (*pb.SessionCloseResponse, error) {
 		answer, err := sessions.Close(ctx, &pb.SessionCloseRequest{SessionId: session})
 		if status.Code(err) == codes.NotFound { // An earlier attempt closed it.

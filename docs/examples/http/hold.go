@@ -17,10 +17,10 @@ func main() {
 	lines.Scan()
 	fmt.Println("ours, with token", lines.Text())
 	lost := func() { log.Fatal("lost") }
-	silence := time.AfterFunc(9*time.Second, lost)
+	silence := time.AfterFunc(6*time.Second, lost)
 	go func() {
 		for lines.Scan() {
-			silence.Reset(9 * time.Second)
+			silence.Reset(6 * time.Second)
 		}
 		lost()
 	}()

@@ -8,7 +8,7 @@ const token = parseInt(new TextDecoder().decode((await lines.read()).value));
 
 const endWithTheLock = async () => {
   const silence = { done: true };
-  while (!(await Promise.race([lines.read(), sleep(9000, silence)])).done);
+  while (!(await Promise.race([lines.read(), sleep(6000, silence)])).done);
 };
 endWithTheLock().finally(() => process.exit(1));
 

@@ -10,7 +10,7 @@ lock = member.getresponse()  # Waits for the lock.
 if lock.status != 200:
     sys.exit(lock.read().decode())
 token = int(lock.readline())
-member.sock.settimeout(9)
+member.sock.settimeout(6)
 
 
 def end_with_the_lock() -> None:

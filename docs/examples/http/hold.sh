@@ -3,7 +3,7 @@ holder=$!
 read -r token <&3 || exit 1  # Waits for the lock.
 ./job.sh "$token" &
 job=$!
-(while read -rt 9 <&3; do :; done; kill "$job") 2>/dev/null &
+(while read -rt 6 <&3; do :; done; kill "$job") 2>/dev/null &
 wait "$job"
 code=$?
 kill "$holder"  # Releases the lock.

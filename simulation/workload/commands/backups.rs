@@ -121,6 +121,7 @@ fn first_token(mut state: State) -> Result<u64, Failure> {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt: 0,
+        call: 0,
         only_if_free: true,
     };
     let by = (rules > 0).then(|| Caller { principal: String::new(), rules });

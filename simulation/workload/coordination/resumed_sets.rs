@@ -44,6 +44,7 @@ async fn one_turn(worker: &mut Worker, session: &Session) {
         mode: ringfence_core::Mode::Exclusive,
         value: Bytes::new(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     };
     drop(worker.propose(Command::Claim(left)).await);

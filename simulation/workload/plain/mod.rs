@@ -9,7 +9,9 @@ mod looks;
 mod own;
 mod predecessor;
 mod queues;
+mod resends;
 
 pub(super) use leaders::listener;
 pub(super) use looks::inspector;
 pub(super) use queues::{contender, patient_contender};
+pub(super) use resends::resender;

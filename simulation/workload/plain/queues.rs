@@ -121,7 +121,7 @@ impl Worker {
     }
 }
 
-async fn grant(worker: &mut Worker) -> Option<Lease> {
+pub(super) async fn grant(worker: &mut Worker) -> Option<Lease> {
     let longest = worker.common.weights.ttl_ms_max;
     let seconds = worker.time(TTL_MS_MIN, longest).as_secs() + 2;
     let open = worker.recorder().call(worker.me(), Action::OpenSession { ttl_ms: seconds * 1000 });
@@ -131,7 +131,7 @@ async fn grant(worker: &mut Worker) -> Option<Lease> {
 }
 
 /// Ends the lease, or lets it run out.
-async fn revoke(worker: &mut Worker, lease: Lease) {
+pub(super) async fn revoke(worker: &mut Worker, lease: Lease) {
     let abandoned = worker.common.weights.abandoned;
     if worker.chance(abandoned) {
         return;
@@ -250,7 +250,7 @@ async fn wait(worker: &Worker, caller: GrpcCaller, way: Way, place: Place, lease
 
 impl GrpcCaller {
     /// Reads the revision in which a claim was created.
-    async fn creation(self, key: Bytes) -> Result<i64, Status> {
+    pub(super) async fn creation(self, key: Bytes) -> Result<i64, Status> {
         let found = self.range(RangeRequest { key, ..RangeRequest::default() }).await?;
         Ok(found.ok_or_else(|| Status::not_found("the lock is gone again"))?.create_revision)
     }

@@ -24,6 +24,9 @@ macro_rules! bank {
 }
 
 bank! {
+    /// A claim stores only one attempt. The last call to arrive takes the claim over, and withdraws
+    /// it when that call is abandoned.
+    LastCallTakesClaim = "last-call-takes-claim",
     /// A vote is answered before it is synced.
     VoteBeforeSync = "vote-before-sync",
     /// An append is acknowledged before it is synced.

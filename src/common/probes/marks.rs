@@ -75,6 +75,10 @@ marks! {
     FENCED_WRITE_REFUSED = "write was refused for its token",
     /// A waiter gave up, and its claim was withdrawn.
     CLAIM_WITHDRAWN = "waiter's claim was withdrawn",
+    /// An abandoned call left its claim to another call.
+    CLAIM_KEPT_FOR_ANOTHER_CALL = "claim outlived an abandoned call",
+    /// An attempt reached the log after a newer attempt for the same claim.
+    ATTEMPT_OVERTAKEN = "attempt arrived after a newer one",
     /// A claim was removed while its caller was still waiting for the lock.
     CLAIM_LOST_WAITING = "claim was lost while it waited",
     /// A client's short call, or a call that waits for a lock, was answered on a link.

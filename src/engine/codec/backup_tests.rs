@@ -24,7 +24,7 @@ fn state() -> State {
     let claim = |id| {
         let (name, suffix, value) = ("lock".into(), "".into(), "".into());
         let (session, mode) = (SessionId(id), Mode::Exclusive);
-        Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, only_if_free: false })
+        Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, call: 0, only_if_free: false })
     };
     let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("k", "v"))], ..Txn::default() });
     let requests = [open(5), open(6), put, claim(5), claim(6)].map(Request::from).to_vec();

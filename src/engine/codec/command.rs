@@ -10,7 +10,7 @@ use ringfence_core::{
 use ringfence_proto::storage as pb;
 
 use super::{
-    DecodeError, access,
+    DecodeError, access, calls,
     fields::{all, session_from, span_from, span_to},
     tree,
 };
@@ -68,8 +68,11 @@ fn command_to(command: &Command) -> pb::request::Command {
             mode: Some(mode_to(claim.mode)),
             value: claim.value.clone(),
             attempt: claim.attempt,
+            call: claim.call,
             only_if_free: claim.only_if_free,
         }),
+        Command::Withdraw(claims) => Message::Withdraw(calls::claims_to(claims)),
+        Command::Requeue(claims) => Message::Requeue(calls::claims_to(claims)),
         Command::Release { name, session, which } => {
             Message::Release(pb::Release { name: name.clone(), session: session.0, which: Some(which_to(which)) })
         }
@@ -123,8 +126,11 @@ fn command_from(message: pb::request::Command) -> Result<Command, DecodeError> {
             mode: mode_from(claim.mode)?,
             value: claim.value,
             attempt: claim.attempt,
+            call: claim.call,
             only_if_free: claim.only_if_free,
         }),
+        Message::Withdraw(claims) => Command::Withdraw(calls::claims_from(claims)?),
+        Message::Requeue(claims) => Command::Requeue(calls::claims_from(claims)?),
         Message::Release(release) => Command::Release {
             name: release.name,
             session: SessionId(release.session),

@@ -16,6 +16,7 @@ use ringfence_proto::storage as pb;
 mod access;
 pub mod backup;
 pub mod backup_etcd;
+mod calls;
 mod command;
 mod error;
 mod fields;

@@ -8,6 +8,7 @@ use ringfence_proto::storage as pb;
 
 use super::{
     DecodeError, access,
+    calls::{call_from, call_to},
     command::{mode_from, mode_to, session_kind_from, session_kind_to},
     fields::{own, session_from},
     result_from, result_to, tree,
@@ -57,6 +58,7 @@ pub fn record_to(record: Record) -> pb::StateRecord {
             command: remembered.command,
             result: Some(result_to(&remembered.result)),
         }),
+        Record::Calls(calls) => Message::Calls(pb::Calls { calls: calls.into_iter().map(call_to).collect() }),
         Record::Claim(claim) => Message::Claim(pb::StateClaim {
             name: claim.name,
             session: claim.session.0,
@@ -128,6 +130,7 @@ pub fn record_from(message: pb::StateRecord) -> Result<Record, DecodeError> {
             command: remembered.command,
             result: result_from(remembered.result.ok_or(DecodeError::Missing("remembered result"))?)?,
         }),
+        Message::Calls(list) => Record::Calls(list.calls.into_iter().map(call_from).collect()),
         Message::Claim(claim) => Record::Claim(Claim {
             name: own(&claim.name),
             session: SessionId(claim.session),

@@ -69,6 +69,7 @@ pub fn commands() -> Vec<Command> {
             mode,
             value: bytes("v"),
             attempt: u64::MAX,
+            call: 0,
             only_if_free: mode == Mode::Shared,
         }));
     }

@@ -5,7 +5,7 @@
 //! here, but gets the original reply. A refusal would make the caller conclude that the request
 //! never ran.
 
-use crate::command::{Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
+use crate::command::{CallClaims, Claim, Command, Op, Request, RequestId, SessionId, SessionKind, Txn};
 use crate::refusal::Refusal;
 use crate::state::State;
 
@@ -78,6 +78,8 @@ pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> b
         Command::Txn(txn) => find_in_txn(txn, matches),
         Command::Tree(tree) => tree.session.filter(matches),
         Command::Claim(Claim { session, .. })
+        | Command::Withdraw(CallClaims { session, .. })
+        | Command::Requeue(CallClaims { session, .. })
         | Command::Release { session, .. }
         | Command::Proclaim { session, .. }
         | Command::CloseSession { id: session } => Some(*session).filter(matches),

@@ -4,15 +4,16 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
+use crate::calls::Call;
 use crate::check::{check_limit, check_name, check_span};
 use crate::command::{Request, RequestId, Revision, SessionId};
 use crate::hash;
 use crate::limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX};
 use crate::outcome::{ClaimView, Reply};
 use crate::query::{
-    Changes, ChangesAnswer, ClaimByKey, EndOf, Excess, FirstAnswer, HistoryAnswer, KeyHistory, Memory, MemoryAnswer,
-    Owner, OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Session, SessionView, Sessions, Stats,
-    StatsAnswer,
+    CallsOf, Changes, ChangesAnswer, ClaimByKey, EndOf, Excess, FirstAnswer, HistoryAnswer, KeyHistory, Memory,
+    MemoryAnswer, Owner, OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Session, SessionView, Sessions,
+    Stats, StatsAnswer,
 };
 use crate::refusal::Refusal;
 use crate::span::Interval;
@@ -132,6 +133,15 @@ impl Query for Owner {
             owner: queue.is_some_and(|queue| queue.is_owner(self.token)),
             current: queue.map_or(0, |queue| queue.frontier()),
         })
+    }
+}
+
+impl Query for CallsOf {
+    type Answer = Vec<Call>;
+
+    fn answer(&self, state: &State) -> Result<Vec<Call>, Refusal> {
+        let claim = state.claim_of(&self.0).and_then(|(name, token)| state.queued(&name, token));
+        Ok(claim.map(|claim| claim.all_calls()).unwrap_or_default())
     }
 }
 

@@ -85,6 +85,8 @@ impl Step<'_> {
             Command::CloseSession { id } => self.close_session(*id),
             Command::Claim(claim) => self.claim(claim),
             Command::Release { name, session, which } => self.release(name, *session, which),
+            Command::Withdraw(claims) => self.withdraw(claims),
+            Command::Requeue(claims) => self.requeue(claims),
             Command::ForceRelease { name, token, .. } => self.force_release(name, *token),
             Command::SetPermits { name, permits } => self.set_permits(name, *permits),
             Command::Proclaim { name, session, token, value } => self.proclaim(name, *session, *token, value),

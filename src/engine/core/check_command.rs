@@ -62,6 +62,11 @@ impl Command {
                     Which::Suffix(suffix) | Which::Attempt { suffix, .. } => check_suffix(suffix),
                 }
             }
+            Self::Withdraw(claims) | Self::Requeue(claims) => {
+                claims.names.iter().try_for_each(|name| check_name(name, level))?;
+                check_session(claims.session)?;
+                check_suffix(&claims.suffix)
+            }
             Self::ForceRelease { name, reason, .. } => {
                 check_name(name, level)?;
                 check_limit("reason bytes", reason.len(), REASON_BYTES_MAX)

@@ -11,10 +11,12 @@
 
 use bytes::Bytes;
 
+use crate::calls::Call;
 use crate::check::check_limit;
 use crate::claim_keys::{claim_key, split_claim_key};
 use crate::command::{ATTEMPT_DRAWN, Claim, Mode, SessionId, SessionKind, Token, Which};
 use crate::keyspace::{KeyWrite, PackedVersion, name as readable};
+use crate::levels::LEVEL_CALLS;
 use crate::limits::{PERMITS_SET_MAX, SESSION_KEYS_MAX};
 use crate::outcome::{ClaimView, Reply};
 use crate::queues::QueuedClaim;
@@ -31,6 +33,7 @@ mod tag {
     pub const JOIN: u8 = 30;
     pub const ATTEMPT: u8 = 31;
     pub const PERMITS: u8 = 32;
+    pub const CALLS: u8 = 33;
 }
 
 impl Step<'_> {
@@ -49,6 +52,9 @@ impl Step<'_> {
         self.admit(claim)?;
         check_limit("session keys", keys + 1, SESSION_KEYS_MAX)?;
         let token = self.join(claim, &key);
+        if claim.call != 0 {
+            self.set_calls(&claim.name, token, vec![Call { id: claim.call, attempt: claim.attempt }]);
+        }
         self.claimed(&claim.name, token)
     }
 
@@ -63,14 +69,37 @@ impl Step<'_> {
             let (in_front, queued) = queue.iter().next().unwrap_or((token, queued));
             return Err(Refusal::LockHeld { owner: queued.session, token: in_front });
         }
-        // Store the attempt number only if it is newer or random. Otherwise a delayed request could
-        // restore its old number, and the withdrawal of that old attempt would remove a claim that
-        // the client has since requested again through another member.
-        if claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN {
-            self.state.queues.set_attempt(&claim.name, token, claim.attempt);
+        #[cfg(madsim)]
+        if claim.attempt < queued.attempt && queued.attempt < ATTEMPT_DRAWN {
+            ringfence_probes::hit(ringfence_probes::marks::ATTEMPT_OVERTAKEN);
+        }
+        let is_latest = claim.attempt > queued.attempt || claim.attempt >= ATTEMPT_DRAWN;
+        if self.keeps_calls() {
+            let mut calls = queued.all_calls();
+            Call { id: claim.call, attempt: claim.attempt }.join(&mut calls);
+            self.set_calls(&claim.name, token, calls);
+        }
+        if is_latest && let Some(queued) = self.state.queues.claim_mut(&claim.name, token) {
+            queued.attempt = claim.attempt;
             self.digest.tag(tag::ATTEMPT).number(token).number(claim.attempt);
         }
         self.claimed(&claim.name, token)
+    }
+
+    fn keeps_calls(&self) -> bool {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LastCallTakesClaim => return false);
+        self.state.level >= LEVEL_CALLS
+    }
+
+    pub fn set_calls(&mut self, name: &[u8], token: Token, calls: Vec<Call>) {
+        self.digest.tag(tag::CALLS).number(token).number(calls.len() as u64);
+        for call in &calls {
+            self.digest.number(call.id).number(call.attempt);
+        }
+        if let Some(queued) = self.state.queues.claim_mut(name, token) {
+            queued.calls = calls.into();
+        }
     }
 
     fn claimed(&self, name: &Bytes, token: Token) -> Result<Reply, Refusal> {
@@ -93,7 +122,7 @@ impl Step<'_> {
         }
     }
 
-    fn join(&mut self, claim: &Claim, key: &Bytes) -> Token {
+    pub fn join(&mut self, claim: &Claim, key: &Bytes) -> Token {
         let mut draft = self.draft();
         let token = draft.revision;
         let written = KeyWrite { key, value: &claim.value, session: Some(claim.session), claim: true, anew: false };
@@ -105,6 +134,7 @@ impl Step<'_> {
             suffix: key.slice(key.len() - claim.suffix.len()..),
             mode: claim.mode,
             attempt: claim.attempt,
+            calls: Box::default(),
             claimed_wall_ms: self.wall_ms,
             granted_wall_ms: 0,
         };
@@ -139,6 +169,7 @@ impl Step<'_> {
             suffix: Bytes::new(),
             mode: Mode::Exclusive,
             attempt: 0,
+            calls: Box::default(),
             claimed_wall_ms: self.wall_ms,
             granted_wall_ms: 0,
         };
@@ -168,7 +199,9 @@ impl Step<'_> {
             return Err(Refusal::NotOwner("the claim belongs to another session".to_owned()));
         }
         let stale = Refusal::TokenStale { token: 0 };
-        if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt) {
+        let may_be_shared =
+            || self.keeps_calls() && (self.state.is_owner(name, token) || queued.calls.iter().any(|call| call.id != 0));
+        if matches!(which, Which::Attempt { attempt, .. } if *attempt != queued.attempt || may_be_shared()) {
             return Err(stale);
         }
         // Planted bug: a release finds only owners, not waiters.
@@ -247,7 +280,7 @@ impl State {
 
     /// Returns the key of a session's claim on a name, whether or not the claim exists yet. If the
     /// session is an etcd lease, the key omits the session id's leading zeros, as etcd clients do.
-    fn own_claim_key(&self, name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
+    pub(crate) fn own_claim_key(&self, name: &[u8], session: SessionId, suffix: &[u8]) -> Bytes {
         let key = claim_key(name, session, suffix);
         if session.0 >= FULL_LENGTH || !suffix.is_empty() {
             return key;

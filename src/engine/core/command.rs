@@ -6,6 +6,7 @@
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Caller};
+pub use crate::calls::{ATTEMPT_DRAWN, CallClaims};
 use crate::selection::Range;
 use crate::tree::command::Tree;
 
@@ -95,6 +96,10 @@ pub enum Command {
     },
     /// Add a claim to a queue. If the session already has this claim, return the existing claim.
     Claim(Claim),
+    /// Remove an abandoned call from its claims, and end those that no other call needs.
+    Withdraw(CallClaims),
+    /// Move a call's claims to the back of their queues, unless they have been granted.
+    Requeue(CallClaims),
     /// Remove a session's claim from a lock's queue.
     Release {
         /// Name of the queue.
@@ -207,14 +212,9 @@ pub enum Which {
     Token(Token),
     /// The claim with this suffix, whatever its token.
     Suffix(Bytes),
-    /// The claim with this suffix, but only if `attempt` is the claim's latest attempt number. A
-    /// member uses this variant to withdraw the claim of a client that has stopped waiting.
-    ///
-    /// When a client's connection breaks, the client requests the same claim through another
-    /// member, and so keeps its position in the queue. The first member may notice the break
-    /// seconds later. It must not then withdraw the claim, which the client is still waiting for or
-    /// already holds. If the withdrawal enters the log before the new request, the client moves to
-    /// the end of the queue, which is unfair but safe.
+    /// The claim with this suffix, but only if `attempt` is the claim's latest attempt number.
+    /// Members before level 5 withdraw claims this way. From level 5 on, it selects only a waiting
+    /// claim whose calls are unknown.
     Attempt {
         /// The claim's suffix.
         suffix: Bytes,
@@ -222,10 +222,6 @@ pub enum Which {
         attempt: u64,
     },
 }
-
-/// Attempt numbers at or above this value are chosen at random, on behalf of clients that don't
-/// number their attempts.
-pub const ATTEMPT_DRAWN: u64 = 1 << 63;
 
 /// A claim on a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -245,6 +241,8 @@ pub struct Claim {
     /// from a delayed request. Numbers at or above [`ATTEMPT_DRAWN`] are random, and always replace
     /// the stored number.
     pub attempt: u64,
+    /// The id of the [call](crate::calls), from level 5 on; otherwise 0. The service sets it.
+    pub call: u64,
     /// If the lock isn't free, refuse with [`crate::Refusal::LockHeld`] instead of joining the
     /// queue.
     pub only_if_free: bool,

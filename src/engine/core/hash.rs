@@ -6,6 +6,7 @@
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::access::{AccessChange, Rights, Role, Rule, User};
+use crate::calls::CallClaims;
 use crate::command::{
     Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, SessionId, SessionKind,
     SetEnd, Span, Target, Txn, Which,
@@ -151,6 +152,8 @@ fn feed_command(digest: &mut Digest, command: &Command) {
                 Which::Attempt { suffix, attempt } => digest.tag(2).bytes(suffix).number(*attempt),
             };
         }
+        Command::Withdraw(claims) => feed_call_claims(digest.tag(20), claims),
+        Command::Requeue(claims) => feed_call_claims(digest.tag(21), claims),
         Command::ForceRelease { name, token, reason } => {
             digest.tag(7).bytes(name).number(*token);
             if !reason.is_empty() {
@@ -175,8 +178,18 @@ fn feed_command(digest: &mut Digest, command: &Command) {
 }
 
 fn feed_claim(digest: &mut Digest, claim: &Claim) {
-    let Claim { name, session, suffix, mode, value, attempt, only_if_free } = claim;
+    let Claim { name, session, suffix, mode, value, attempt, call, only_if_free } = claim;
     digest.bytes(name).number(session.0).bytes(suffix).mode(*mode).bytes(value).number(*attempt).flag(*only_if_free);
+    if *call != 0 {
+        digest.more().number(*call);
+    }
+}
+
+fn feed_call_claims(digest: &mut Digest, CallClaims { names, session, suffix, call }: &CallClaims) {
+    digest.number(session.0).bytes(suffix).number(call.id).number(call.attempt);
+    for name in names {
+        digest.bytes(name);
+    }
 }
 
 fn feed_txn(digest: &mut Digest, txn: &Txn) {

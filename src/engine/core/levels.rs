@@ -71,6 +71,8 @@ fn command_level(command: &Command) -> u32 {
     match command {
         Command::Txn(txn) => txn_level(txn),
         Command::Tree(tree) => tree_level(tree),
+        Command::Claim(claim) if claim.call != 0 => LEVEL_CALLS,
+        Command::Withdraw(_) | Command::Requeue(_) => LEVEL_CALLS,
         Command::ForceRelease { reason, .. } if !reason.is_empty() => LEVEL_TREE,
         Command::OpenSession(OpenSession { principal, kind, .. }) => {
             etcd_level_if(!principal.is_empty() || *kind != SessionKind::Own)

@@ -47,14 +47,16 @@
 //!
 //! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
 //! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`,
-//! `lifecycle`, `expiry`, [`levels`], [`access`]; `queues`, `claims`; `ends`, [`tree`]; `snapshot`,
-//! `restore`, [`backup`], [`spill`]. The scripts in `testscripts/` show the behaviour by example.
+//! `lifecycle`, `expiry`, [`levels`], [`access`]; `queues`, `claims`, [`calls`], `withdrawal`;
+//! `ends`, [`tree`]; `snapshot`, `restore`, [`backup`], [`spill`]. The scripts in `testscripts/`
+//! show the behaviour by example.
 
 pub mod access;
 mod admission;
 mod answers;
 mod apply;
 pub mod backup;
+pub mod calls;
 mod check;
 mod check_command;
 mod claim_keys;
@@ -90,6 +92,7 @@ mod transaction;
 pub mod tree;
 mod verify;
 mod version;
+mod withdrawal;
 
 pub use access::Caller;
 pub use command::*;

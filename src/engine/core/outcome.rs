@@ -112,6 +112,8 @@ pub enum Reply {
     /// The reply to [`crate::Command::Release`] and [`crate::Command::ForceRelease`]: the claim as
     /// it was before the release.
     Released(ClaimView),
+    /// The reply to [`crate::Command::Withdraw`] and [`crate::Command::Requeue`].
+    Done,
     /// The reply to [`crate::Command::SetPermits`].
     PermitsSet,
     /// The reply to [`crate::Command::Proclaim`].

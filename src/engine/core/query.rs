@@ -210,6 +210,10 @@ pub struct ClaimByKey {
     pub key: Bytes,
 }
 
+/// Lists the calls of the claim with this key. Answer: `Vec<Call>`, empty without such a claim.
+#[derive(Clone, Debug)]
+pub struct CallsOf(pub Bytes);
+
 /// Reads the changes starting at a given revision, oldest first. The answer never holds only part
 /// of a revision. Answer: `Vec<Arc<Change>>`.
 #[derive(Clone, Copy, Debug)]

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
+use crate::calls::Call;
 use crate::command::{Mode, SessionId, Token};
 
 /// All queues, by name.
@@ -59,9 +60,19 @@ pub(crate) struct QueuedClaim {
     pub suffix: Bytes,
     pub mode: Mode,
     pub attempt: u64,
+    /// The calls that asked for the claim. Empty if they are unknown: the claim is older than
+    /// level 5, or comes from a put or a backup.
+    pub calls: Box<[Call]>,
     pub claimed_wall_ms: u64,
     /// The leader's wall clock when the claim got the lock; 0 while it waits.
     pub granted_wall_ms: u64,
+}
+
+impl QueuedClaim {
+    /// Returns the claim's calls, with a stand-in if they are unknown.
+    pub fn all_calls(&self) -> Vec<Call> {
+        if self.calls.is_empty() { vec![Call { id: 0, attempt: self.attempt }] } else { self.calls.to_vec() }
+    }
 }
 
 impl Queues {
@@ -203,11 +214,9 @@ impl Queues {
         }
     }
 
-    /// Records a claim's latest attempt number.
-    pub fn set_attempt(&mut self, name: &[u8], token: Token, attempt: u64) {
-        if let Some(queued) = self.get_mut(name).and_then(|queue| queue.claims.get_mut(&token)) {
-            Arc::make_mut(queued).attempt = attempt;
-        }
+    /// Returns a claim, for a change of its attempt number or its calls.
+    pub fn claim_mut(&mut self, name: &[u8], token: Token) -> Option<&mut QueuedClaim> {
+        self.get_mut(name)?.claims.get_mut(&token).map(Arc::make_mut)
     }
 
     /// Restores a claim from a snapshot, which lists claims by name and token. The claim keeps its

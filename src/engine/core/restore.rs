@@ -10,10 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Role, Rules, User};
+use crate::calls::Call;
 use crate::claim_keys::{claim_key, split_claim_key};
-use crate::command::{Command, Mode, OpenSession, Revision, SessionId};
+use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
-use crate::levels::LEVEL_INSTANCE;
+use crate::levels::{LEVEL_CALLS, LEVEL_INSTANCE};
 use crate::limits;
 use crate::queues::QueuedClaim;
 use crate::retry::{FirstReply, Retries};
@@ -67,6 +68,8 @@ struct Restoring {
     versions: Vec<PackedVersion>,
     /// The number of owners of each semaphore with explicitly set permits.
     owners: BTreeMap<Bytes, usize>,
+    /// The name and token of the claim whose calls may follow.
+    last_claim: Option<(Bytes, Token)>,
     /// The kind of the previous record, to check that the kinds come in order.
     kind: u8,
 }
@@ -78,7 +81,7 @@ impl Restoring {
             Record::Version(_) => 1,
             Record::Session(_) | Record::Remembered(_) => 2,
             Record::Permits(_) => 3,
-            Record::Claim(_) => 4,
+            Record::Claim(_) | Record::Calls(_) => 4,
             Record::Role(_) => 5,
             Record::User(_) => 6,
             Record::Node(..) => 7,
@@ -98,6 +101,7 @@ impl Restoring {
             Record::Remembered(remembered) => self.remembered(remembered),
             Record::Permits(permits) => self.permits(permits),
             Record::Claim(claim) => self.claim(&claim),
+            Record::Calls(calls) => self.calls(calls),
             Record::Role(role) => self.access(AccessChange::PutRole(Role::clone(&role))),
             Record::User(user) => self.access(AccessChange::PutUser(User::clone(&user))),
             Record::Node(key, record) if self.state.nodes.get(&key).is_none() => {
@@ -226,6 +230,7 @@ impl Restoring {
             mode: *mode,
             value: bytes::Bytes::new(),
             attempt: *attempt,
+            call: 0,
             only_if_free: false,
         });
         joined.check(self.state.level).map_err(|refusal| format!("claim {token}: {refusal}"))?;
@@ -250,13 +255,24 @@ impl Restoring {
             suffix: key.slice(key.len() - suffix.len()..),
             mode: *mode,
             attempt: *attempt,
+            calls: Box::default(),
             claimed_wall_ms: *claimed_wall_ms,
             granted_wall_ms: *granted_wall_ms,
             key,
         };
         let name = queued.key.slice(..name.len());
         let owners_min = self.owners.get(&name).copied().unwrap_or(0);
+        self.last_claim = Some((name.clone(), *token));
         self.state.queues.restore(&name, *token, queued, owners_min)
+    }
+
+    fn calls(&mut self, calls: Vec<Call>) -> Result<(), String> {
+        if self.state.level < LEVEL_CALLS || !(1..=limits::CLAIM_CALLS_MAX).contains(&calls.len()) {
+            return Err(format!("a claim has {} calls at level {}", calls.len(), self.state.level));
+        }
+        let claim = self.last_claim.take().and_then(|(name, token)| self.state.queues.claim_mut(&name, token));
+        claim.ok_or("a list of calls follows no claim")?.calls = calls.into();
+        Ok(())
     }
 
     /// Binds keys to their sessions, and verifies all invariants.

@@ -207,6 +207,7 @@ fn reply_bytes(reply: &Reply) -> usize {
             | Reply::SessionOpened { .. }
             | Reply::SessionAttached { .. }
             | Reply::SessionClosed { .. }
+            | Reply::Done
             | Reply::PermitsSet
             | Reply::Proclaimed
             | Reply::RevisionAdvanced { .. }

@@ -7,7 +7,8 @@
 //! 3. All later versions, in the order in which they were written. This preserves the order of the
 //!    events within a revision.
 //! 4. Each session, followed by its stored replies in sequence order.
-//! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token.
+//! 5. The explicitly set permits, sorted by name. Then the claims, sorted by name and token, each
+//!    followed by its calls.
 //! 6. The roles and the users, sorted by name. Then the nodes and the expiry times, sorted by key.
 //! 7. The instance id, then one [`Trailer`].
 //!
@@ -24,8 +25,10 @@ use bytes::Bytes;
 pub use crate::restore::Damaged;
 
 use crate::access::{Role, User};
+use crate::calls::Call;
 use crate::claim_keys::claim_key;
 use crate::command::{Mode, Revision, SessionId, SessionKind, Token};
+use crate::levels::LEVEL_CALLS;
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -51,6 +54,8 @@ pub enum Record {
     Permits(Permits),
     /// One claim in a queue. The claim's value is in the `Version` record of its key.
     Claim(Claim),
+    /// The calls of the preceding claim, if they are known. Backups omit them.
+    Calls(Vec<Call>),
     /// One role.
     Role(Arc<Role>),
     /// One user. Roles precede users.
@@ -215,6 +220,7 @@ impl State {
         #[cfg(madsim)]
         let permits = crate::mistakes::forgotten(ringfence_probes::Bug::PermitsMissingInSnapshot, permits);
         let claims = self.queues.from(Bound::Unbounded).flat_map(|(name, queue)| claim_records(name, queue));
+        let claims = claims.filter(move |record| level >= LEVEL_CALLS || !matches!(record, Record::Calls(_)));
         #[cfg(madsim)]
         let claims = crate::mistakes::forgotten(ringfence_probes::Bug::QueueMissingInSnapshot, claims);
         let roles = self.rules.roles.values().map(|role| Record::Role(role.clone()));
@@ -261,9 +267,9 @@ fn session_records(id: SessionId, session: &sessions::Session) -> impl Iterator<
 }
 
 fn claim_records<'a>(name: &'a Bytes, queue: &'a queues::Queue) -> impl Iterator<Item = Record> + Send + 'a {
-    queue.iter().map(move |(token, claim)| {
+    queue.iter().flat_map(move |(token, claim)| {
         let has_own_key = claim.key != claim_key(name, claim.session, &claim.suffix);
-        Record::Claim(Claim {
+        let record = Record::Claim(Claim {
             key: if has_own_key { claim.key.clone() } else { Bytes::new() },
             name: name.clone(),
             session: claim.session,
@@ -273,6 +279,7 @@ fn claim_records<'a>(name: &'a Bytes, queue: &'a queues::Queue) -> impl Iterator
             attempt: claim.attempt,
             claimed_wall_ms: claim.claimed_wall_ms,
             granted_wall_ms: claim.granted_wall_ms,
-        })
+        });
+        std::iter::once(record).chain((!claim.calls.is_empty()).then(|| Record::Calls(claim.calls.to_vec())))
     })
 }

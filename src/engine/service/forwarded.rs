@@ -16,6 +16,7 @@ use crate::{
     account::AccountSlot,
     proposer::{Proposer, WriteError},
     reader::{ReadError, Reader},
+    withdrawals::disarm_unsafe_withdrawal,
 };
 
 /// Handles requests from the peer port by passing them to this member's proposer and reader.
@@ -55,9 +56,10 @@ impl Forwarded {
 impl Forwards for Forwarded {
     async fn propose(
         &self,
-        requests: Vec<Request>,
+        mut requests: Vec<Request>,
         traces: Vec<String>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
+        requests.iter_mut().for_each(disarm_unsafe_withdrawal);
         self.proposer.propose_forwarded(requests, &traces).await.map_err(|error| match error {
             WriteError::NoLeader | WriteError::Overloaded { .. } | WriteError::StateFull { .. } => {
                 ProposeError::NotLeader { leader: self.leader() }

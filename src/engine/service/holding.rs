@@ -90,6 +90,7 @@ mod tests {
             mode,
             value: Bytes::new(),
             attempt: 1,
+            call: 0,
             only_if_free: false,
         })
     }

@@ -85,13 +85,15 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
         let level = replica.level();
         let is_optional = |id| level == 0 && never_ran.contains(&id);
         let common = if level < node.level() { common(node, is_optional).await.unwrap_or(level) } else { level };
-        let command = if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
-            Command::SetInstance { instance: rand::random_range(1..=u64::MAX) }
-        } else if common > level {
-            Command::RaiseLevel { level: common }
-        } else {
-            continue;
-        };
+        // Both go into one entry, so that a new cluster's first client finds the final level.
+        let (mut requests, mut reached) = (Vec::new(), level);
+        if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
+            requests.push(Command::SetInstance { instance: rand::random_range(1..=u64::MAX) }.into());
+            reached = level.max(LEVEL_INSTANCE);
+        }
+        if common > reached {
+            requests.push(Command::RaiseLevel { level: common }.into());
+        }
         if common > level {
             tracing::info!(
                 from = level,
@@ -100,7 +102,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
             );
         }
         // If this fails, the next poll tries again.
-        if let Err(error) = proposer.propose_here(vec![command.into()]).await {
+        if let Err(error) = proposer.propose_here(requests).await {
             tracing::debug!(?error, "the feature level could not be raised now");
         }
     }

@@ -100,6 +100,7 @@ pub use fresh_clock::FreshClock;
 pub use headers::{Header, Headers};
 pub use issuer::JwtSettings;
 pub use member::{Leaving, Member};
+pub use proposer::Interest;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
 pub use service::{Callers, Freshness, Service};

@@ -115,6 +115,9 @@ fn subject(command: &Command) -> (&'static str, &[u8]) {
         Command::Tree(tree) => ("change nodes", tree.ops.first().map_or(&[], |op| &op.path)),
         Command::Claim(claim) => ("claim", &claim.name),
         Command::Release { name, .. } | Command::ForceRelease { name, .. } => ("release", name),
+        Command::Withdraw(claims) | Command::Requeue(claims) => {
+            ("release", claims.names.first().map_or(&[], |name| name))
+        }
         Command::SetPermits { name, .. } => ("permits", name),
         Command::Proclaim { name, .. } => ("proclaim", name),
         Command::OpenSession(session) => ("open session", session.owner.as_bytes()),

@@ -5,19 +5,21 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_consensus::{ForwardError, Leadership, ProposeError};
 use ringfence_core::{
-    Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, SessionId, Which,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, SessionId, Which,
+    levels::LEVEL_CALLS,
     query::{Queue, QueueAnswer},
 };
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    Service, ServiceError, Until,
+    Interest, Service, ServiceError, Until,
     authorization::{
         Principal,
-        tests::{enforce, rule, service, service_in},
+        tests::{apply, enforce, rule, service, service_in},
     },
     proposer::fake::{Fake, FakeCluster, ME, OTHER, fake_cluster},
     reader::ReadError,
+    withdrawals::{disarm_unsafe_withdrawal, release_of},
 };
 
 /// A timeout far longer than any step takes. A test that waits this long has failed.
@@ -34,7 +36,12 @@ struct HeldLock {
 
 impl HeldLock {
     async fn new() -> Self {
+        Self::at_level(LEVEL_CALLS).await
+    }
+
+    async fn at_level(level: u32) -> Self {
         let cluster = fake_cluster(ME, PLENTY);
+        apply(&cluster, vec![Command::RaiseLevel { level }]);
         let service = service_in(&cluster, None);
         let held = Self { cluster, service };
         for id in [1, 2] {
@@ -72,7 +79,7 @@ impl HeldLock {
     }
 
     fn withdrawals(&self) -> usize {
-        self.count(|command| matches!(command, Command::Release { which: Which::Attempt { .. }, .. }))
+        self.count(|command| matches!(command, Command::Withdraw(_)))
     }
 
     /// Claims the lock for session 2, in a separate task.
@@ -90,6 +97,7 @@ fn claim(session: u64, attempt: u64) -> Claim {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt,
+        call: 0,
         only_if_free: false,
     }
 }
@@ -127,7 +135,7 @@ async fn a_cancelled_wait_withdraws_its_claim() {
     asking.abort();
     until("the claim is withdrawn", || held.waiting() == 0).await;
     let Reply::Released(owner) =
-        held.done(Command::ForceRelease { name: NAME.into(), token: 1, reason: String::new() }).await
+        held.done(Command::ForceRelease { name: NAME.into(), token: 2, reason: String::new() }).await
     else {
         panic!("not released")
     };
@@ -147,6 +155,7 @@ async fn a_claim_in_flight_is_withdrawn_after_it_is_applied() {
         .forget();
     let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
     assert!(futures::poll!(&mut asking).is_pending());
+    settle().await;
     drop(asking);
     settle().await;
     assert_eq!((held.claims(), held.withdrawals()), (1, 0));
@@ -219,6 +228,7 @@ async fn a_claim_keeps_its_place_when_the_server_stops() {
 #[tokio::test]
 async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session() {
     let (cluster, service) = service();
+    apply(&cluster, vec![Command::RaiseLevel { level: LEVEL_CALLS }]);
     enforce(&cluster, vec![rule(NAME, "l")]);
     let [alice, root] = ["alice", "root"].map(|name| service.for_principal(Principal::named(name)));
     let before = cluster.fake.batches().len();
@@ -237,4 +247,70 @@ async fn only_its_owner_resumes_and_withdraws_a_claim_that_came_with_its_session
     assert_eq!(root.resume_claim(claim(2, 1), Some(Duration::ZERO)).await.unwrap_err(), ServiceError::WaitTimeout);
     let queue = Queue { name: NAME.into(), limit: 1 };
     until("the claim is withdrawn", || cluster.fake.replica.read(&queue).unwrap().waiting == 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_abandoned_copy_leaves_the_claim_to_the_other_copy() {
+    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
+        for (attempts, abandoned) in [([1, 1], 0), ([1, 1], 1), ([ATTEMPT_DRAWN, u64::MAX], 1)] {
+            let held = HeldLock::at_level(level).await;
+            let mut copies = Vec::from(attempts.map(|attempt| held.ask(attempt)));
+            until("both copies wait", || held.claims() == 3).await;
+            copies.remove(abandoned).abort();
+            sleep(Duration::from_secs(1)).await;
+            held.done(Command::CloseSession { id: SessionId(1) }).await;
+            assert!(timeout(PATIENCE, copies.remove(0)).await.unwrap().unwrap().unwrap().owner);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
+    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
+        for late in [1, 2, ATTEMPT_DRAWN] {
+            let held = HeldLock::at_level(level).await;
+            held.done(Command::CloseSession { id: SessionId(1) }).await;
+            let granted = held.ask(1).await.unwrap().unwrap();
+            held.fake().proposal_permits.forget_permits(PLENTY);
+            let copy = held.ask(late);
+            sleep(Duration::from_millis(100)).await;
+            copy.abort();
+            held.fake().proposal_permits.add_permits(PLENTY);
+            sleep(Duration::from_secs(1)).await;
+            assert_eq!((held.claims(), held.queue().owners), (3, vec![granted]));
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_leader_disarms_an_older_members_withdrawal_of_an_unnumbered_attempt() {
+    let (held, late) = (HeldLock::at_level(LEVEL_CALLS - 1).await, claim(1, ATTEMPT_DRAWN));
+    held.done(Command::Claim(late.clone())).await;
+    let mut withdrawal = release_of(&late);
+    disarm_unsafe_withdrawal(&mut withdrawal);
+    assert!(held.cluster.proposer.propose_one(withdrawal).await.unwrap().is_err());
+    assert_eq!(held.queue().owners.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_is_cancelled_in_the_queue_is_not_proposed() {
+    let held = HeldLock::new().await;
+    let mut asking = held.service.claim(claim(2, 1), None);
+    let mut closing = Box::pin(held.service.write(Command::CloseSession { id: SessionId(1) }, None));
+    assert!(futures::poll!(&mut asking).is_pending() && futures::poll!(&mut closing).is_pending());
+    drop((asking, closing));
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!((held.claims(), held.withdrawals(), held.queue().owners.len()), (1, 0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_timeout_fits_into_a_pause_is_not_proposed_after_it() {
+    let held = HeldLock::new().await;
+    let within =
+        |seconds| Interest::lasting(Some(Duration::from_secs(seconds))).scope(held.service.claim(claim(1, 1), None));
+    tokio::time::advance(Duration::from_secs(3)).await;
+    let (overdue, patient) = tokio::join!(within(1), within(10));
+    assert!(overdue.is_err_and(|error| !error.may_be_done()) && patient.is_ok());
+    assert_eq!(held.claims(), 2);
+    assert!(within(1).await.is_ok(), "a later call isn't held to the pause");
 }

@@ -2,8 +2,9 @@
 //!
 //! If a wait ends without a grant, its claims must leave their queues. Otherwise the claims would
 //! be granted although no client waits for them, and would block other callers until their session
-//! ends. A withdrawal carries the attempt number of the abandoned wait, so it can't cancel a newer
-//! wait for the same claim.
+//! ends. A withdrawal names only its own [call](ringfence_core::calls), so the claim stays if
+//! another call needs it. Below level 5 the state doesn't know a claim's calls, so members withdraw
+//! nothing.
 //!
 //! The withdrawal must not enter the log before the claim, so it waits for the outcome of the
 //! claim's proposal. If that outcome is unknown, the withdrawal is repeated once the proposal can
@@ -11,7 +12,9 @@
 
 use std::time::Duration;
 
-use ringfence_core::{Claim, Command, Reply, Request, Which};
+use ringfence_core::{
+    ATTEMPT_DRAWN, CallClaims, Claim, Command, Reply, Request, Which, calls::Call, levels::LEVEL_CALLS,
+};
 use ringfence_replica::Stopping;
 use tokio::{
     sync::{mpsc, oneshot},
@@ -35,7 +38,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// The claims of one wait, which are withdrawn in one log entry.
 pub struct Withdrawal {
-    /// The claims to withdraw, each with the attempt number of the abandoned wait.
+    /// The claims to withdraw, each with the id of the abandoned call.
     pub claims: Vec<Claim>,
     /// An earlier proposal has queued the claims, so they must be withdrawn even if `claiming`
     /// fails.
@@ -90,10 +93,46 @@ pub fn has_claimed(outcome: &Result<Replies, ServiceError>, count: usize) -> boo
     }
 }
 
-/// The request that releases a claim, unless a newer attempt has taken it over.
+/// The call that asks for a claim.
+pub fn call_of(claim: &Claim) -> Call {
+    Call { id: claim.call, attempt: claim.attempt }
+}
+
+/// Describes the claims of one call. `None` if there are no claims.
+pub fn call_claims(claims: &[Claim]) -> Option<CallClaims> {
+    let (first, names) = (claims.first()?, claims.iter().map(|claim| claim.name.clone()).collect());
+    Some(CallClaims { names, session: first.session, suffix: first.suffix.clone(), call: call_of(first) })
+}
+
+/// The request that releases a claim below level 5, unless another attempt has taken it over.
 pub fn release_of(claim: &Claim) -> Request {
     let which = Which::Attempt { suffix: claim.suffix.clone(), attempt: claim.attempt };
     Command::Release { name: claim.name.clone(), session: claim.session, which }.into()
+}
+
+/// Whether a member may withdraw claims at this feature level.
+pub fn are_safe_at(level: u32) -> bool {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(LastCallTakesClaim => return true);
+    level >= LEVEL_CALLS
+}
+
+/// Makes an older member's withdrawal of an unnumbered attempt match no claim, because another call
+/// may have reported that claim. Numbered ones pass: older members requeue claims with them.
+pub fn disarm_unsafe_withdrawal(request: &mut Request) {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(LastCallTakesClaim => return);
+    if let Command::Release { which: Which::Attempt { attempt: attempt @ ATTEMPT_DRAWN.., .. }, .. } =
+        &mut request.command
+    {
+        *attempt = rand::random::<u64>() | ATTEMPT_DRAWN;
+    }
+}
+
+fn requests(claims: &[Claim]) -> Vec<Request> {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(LastCallTakesClaim => return claims.iter().map(release_of).collect());
+    Vec::from_iter(call_claims(claims).map(|claims| Command::Withdraw(claims).into()))
 }
 
 async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal) {
@@ -120,7 +159,7 @@ async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal
 async fn release(proposer: &Proposer, stopping: &Stopping, claims: &[Claim]) {
     let began = Instant::now();
     while !stopping.is_stopping() && began.elapsed() < TRY {
-        match proposer.propose(claims.iter().map(release_of).collect()).await {
+        match proposer.propose(requests(claims)).await {
             Ok(_) => {
                 #[cfg(madsim)]
                 ringfence_probes::hit(ringfence_probes::marks::CLAIM_WITHDRAWN);

@@ -24,6 +24,9 @@ type Result<T> = std::result::Result<T, ServiceError>;
 /// Maximum number of attempts when access rules change during a write.
 const ATTEMPTS_MAX: usize = 16;
 
+/// How long a busy member may need after a pause to accept and read all waiting connections.
+const AFTER_PAUSE: Duration = Duration::from_secs(1);
+
 /// The result of [`Service::write_in_order`].
 #[derive(Debug)]
 pub struct InOrder {
@@ -47,6 +50,12 @@ pub(crate) enum Scope {
 }
 
 impl Service {
+    /// Whether this process has just woken from a pause, so that a request may be much older than
+    /// it looks.
+    pub fn was_just_paused(&self) -> bool {
+        self.member().proposer.was_paused_within(AFTER_PAUSE)
+    }
+
     /// Waits until this member takes part in the cluster, and counts a request against the caller's
     /// rate.
     pub(crate) async fn count(&self) -> Result<()> {

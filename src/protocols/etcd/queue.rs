@@ -24,7 +24,7 @@ pub async fn claim(service: &Service, name: Bytes, lease: i64, value: Bytes) -> 
         id => SessionId(id.cast_unsigned()),
     };
     let (suffix, attempt) = (Bytes::new(), random::<u64>() | ATTEMPT_DRAWN);
-    let claim = Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt, only_if_free: false };
+    let claim = Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt, call: 0, only_if_free: false };
     let granted = match lease {
         0 => service.claim_with_ttl(claim, OWN_TTL_MS, "a lock without a lease".to_owned(), Until::Granted(None)),
         _ => service.claim(claim, None),

@@ -154,6 +154,7 @@ pub fn claim(request: v1::LockAcquireRequest, only_if_free: bool) -> Result<Clai
         suffix: request.suffix,
         value: request.value,
         attempt: attempt(request.attempt),
+        call: 0,
         only_if_free,
     })
 }
@@ -167,7 +168,7 @@ pub fn claim_set(request: v1::LockAcquireAllRequest) -> Result<Vec<Claim>, Statu
     let v1::LockAcquireAllRequest { suffix, locks, value, only_if_free, .. } = request;
     let claim = |lock: v1::LockSetMember| {
         let (mode, suffix, value) = (mode(lock.mode, lock.permits)?, suffix.clone(), value.clone());
-        Ok(Claim { name: lock.name, session, suffix, mode, value, attempt, only_if_free })
+        Ok(Claim { name: lock.name, session, suffix, mode, value, attempt, call: 0, only_if_free })
     };
     locks.into_iter().map(claim).collect()
 }

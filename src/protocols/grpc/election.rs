@@ -58,6 +58,7 @@ impl election_server::Election for Election {
             suffix: request.suffix,
             value: request.value,
             attempt: attempt(request.attempt),
+            call: 0,
             only_if_free: false,
         };
         #[cfg(not(madsim))]

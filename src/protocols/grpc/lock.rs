@@ -49,6 +49,16 @@ impl Lock {
             claim: Some(convert::claim(view)),
         }))
     }
+
+    /// Serves `Acquire`, and honours the field `queued`.
+    pub(crate) async fn acquire_pipelined(
+        &self,
+        request: v1::LockAcquireRequest,
+    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+        let patience = wait(request.wait_ms)?;
+        let wait = if request.queued && request.attempt == 1 { Service::resume_claim } else { Service::claim };
+        wait(&self.service, claim(request, false)?, patience).await.map(|view| self.acquired(view)).map_err(status)
+    }
 }
 
 #[tonic::async_trait]
@@ -57,10 +67,8 @@ impl lock_server::Lock for Lock {
         &self,
         request: Request<v1::LockAcquireRequest>,
     ) -> Result<Response<v1::LockAcquireResponse>, Status> {
-        let request = request.into_inner();
-        let patience = wait(request.wait_ms)?;
-        let wait = if request.queued && request.attempt == 1 { Service::resume_claim } else { Service::claim };
-        wait(&self.service, claim(request, false)?, patience).await.map(|view| self.acquired(view)).map_err(status)
+        // Retry policies and proxies resend gRPC calls, so each call must enter the log.
+        self.acquire_pipelined(v1::LockAcquireRequest { queued: false, ..request.into_inner() }).await
     }
 
     async fn try_acquire(

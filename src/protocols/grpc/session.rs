@@ -143,7 +143,7 @@ impl session_server::Session for Session {
 fn first_claim(claim: v1::SessionClaim) -> Result<Claim, Status> {
     let (session, mode) = (session_id(claim.session_id)?, mode(claim.mode, claim.permits)?);
     let v1::SessionClaim { name, value, only_if_free, .. } = claim;
-    Ok(Claim { name, session, suffix: bytes::Bytes::new(), mode, value, attempt: 1, only_if_free })
+    Ok(Claim { name, session, suffix: bytes::Bytes::new(), mode, value, attempt: 1, call: 0, only_if_free })
 }
 
 /// Converts an error of a call about the session itself, so that an unknown session is NOT_FOUND.

@@ -158,7 +158,7 @@ impl From<WriteError> for Problem {
         match error {
             WriteError::NoLeader => no_leader(),
             WriteError::Unknown => outcome_unknown(
-                "it is not known whether the write was done, and it may still take effect: check the state before you retry",
+                "it is not known whether the write was done, and it may still take effect: retry it only if it is conditional",
             ),
             WriteError::Overloaded { .. } => overloaded("writes"),
             WriteError::StateFull { limit, actual } => Self::new(

@@ -75,6 +75,11 @@ impl Socket {
         Poll::Ready(Closed)
     }
 
+    /// Whether the client has closed its side, as far as this member can know without waiting.
+    pub async fn has_input_ended(&mut self) -> bool {
+        poll_fn(|context| Poll::Ready(self.poll_closed(context).is_ready() && self.input_ended)).await
+    }
+
     /// Sends all of the output. Keeps reading meanwhile, because otherwise a client that sends a
     /// whole pipeline before it reads any reply would deadlock.
     pub async fn flush(&mut self) -> Result<(), Closed> {

@@ -24,7 +24,7 @@ class UntrustedError(RingfenceError):
 
 
 class UnknownOutcomeError(RingfenceError):
-    """The write may have been done. Check before you repeat it."""
+    """The write may still take effect. Repeat it only if it compares the revision."""
 
 
 class WaitTimeoutError(RingfenceError, TimeoutError):

@@ -242,3 +242,25 @@ async fn a_member_with_an_empty_disk_cancels_no_watch() {
     assert_eq!(reported.code(), tonic::Code::Unavailable);
     assert_ne!(reported.message(), "etcdserver: no leader", "Go's client would give the watch up");
 }
+
+#[tokio::test]
+async fn a_standbys_watch_resumes_across_a_compaction_unless_it_has_missed_a_change() {
+    let mut stream = Stream::open().await;
+    let lease = stream.cluster.raw(1).open(3_600_000).await.unwrap().cast_signed();
+    let leased = |key| PutRequest { key: bytes(key), lease, ..PutRequest::default() };
+    stream.kv.put(leased("owner")).await.unwrap();
+    stream.kv.put(leased("changed")).await.unwrap();
+    let start_revision = stream.put("other", vec![1]).await;
+    stream.kv.put(leased("changed")).await.unwrap();
+    let revision = stream.put("other", vec![2]).await;
+    stream.kv.compact(CompactionRequest { revision, physical: false }).await.unwrap();
+    stream.kv.delete_range(DeleteRangeRequest { key: bytes("owner"), ..Default::default() }).await.unwrap();
+
+    let one = |key| WatchCreateRequest { key: bytes(key), start_revision, ..WatchCreateRequest::default() };
+    stream.create(one("owner")).await;
+    assert_eq!(reported(&stream.next().await), [(EventType::Delete, "owner".to_owned(), None)]);
+    for key in ["changed", "absent"] {
+        stream.create(one(key)).await;
+        assert_eq!(stream.next().await.compact_revision, revision, "{key}");
+    }
+}

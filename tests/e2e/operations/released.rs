@@ -20,6 +20,7 @@ const DAY_MS: u64 = 86_400_000;
 const LEVEL_1: &str = "628441e";
 const LEVEL_2: &str = "72fe5b4";
 const LEVEL_3: &str = "c3e6907";
+const LEVEL_4: &str = "3c850d2";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -142,6 +143,21 @@ async fn a_directory_and_a_backup_of_level_3() {
         let mut zk = Zk::open(&cluster, 1).await;
         for expected in stored_objects(LEVEL_3, "nodes.jsonl") {
             assert_eq!(node(&mut zk, expected["path"].as_str().unwrap()).await, expected);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_level_4() {
+    let (started, restored) = (started_on_directory(LEVEL_4).await, restored(LEVEL_4).await);
+    let mut keys = Cli::of(&started).objects(&["kv", "list"]).await;
+    assert_same_keys(LEVEL_4, &keys);
+    // A restore drops the waiter.
+    keys.retain(|key| key["create_revision"] != 130);
+    assert_eq!(Cli::of(&restored).objects(&["kv", "list"]).await, keys);
+    for cluster in [started, restored] {
+        for (name, token) in [("held", 128), ("chief", 129), ("plain", 131)] {
+            assert!(cluster.raw(1).owns(name, token).await.unwrap(), "{name}");
         }
     }
 }

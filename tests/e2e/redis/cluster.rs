@@ -116,3 +116,12 @@ async fn a_hot_lock_has_one_owner_at_a_time_on_all_members() {
     tokens.sort_unstable();
     assert!(tokens.is_sorted_by(|one, next| one.0 + 1 == next.0 && one.1 < next.1), "{tokens:?}");
 }
+
+#[tokio::test]
+async fn a_late_unlock_that_compares_its_value_spares_the_next_hold() {
+    let cluster = TestCluster::of(cluster(1)).await;
+    let mut redis = Redis::open(&cluster, cluster.leader().await).await;
+    let unlock = r#"EVAL "if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('del', KEYS[1]) end" 1 k first"#;
+    let replies = redis.all(["SET k first NX", unlock, "SET k second NX", unlock, "GET k"]).await;
+    assert_eq!(replies, ["+OK", NIL, "+OK", NIL, "second"]);
+}

@@ -105,7 +105,10 @@ public class Coordinate {
         var value = copyFromUtf8(token + " " + step);
         var put = PutRequest.newBuilder().setKey(copyFromUtf8("work/" + name)).setValue(value);
         var ours = Compare.newBuilder().setKey(copyFromUtf8(name)).setHolds(token);
-        var write = TxnRequest.newBuilder().addCompare(ours).addThen(TxnOp.newBuilder().setPut(put)).build();
+        // Keeps a late copy of this write from undoing the next step.
+        var id = RequestId.newBuilder().setSessionId(session).setSequence(step);
+        var write = TxnRequest.newBuilder().setRequestId(id).addCompare(ours)
+            .addThen(TxnOp.newBuilder().setPut(put)).build();
         return repeat(attempt -> KvGrpc.newBlockingStub(channel).txn(write)).getSucceeded();
     }
 

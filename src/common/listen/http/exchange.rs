@@ -138,12 +138,12 @@ pub async fn exchange(mut respond: SendResponse<Bytes>, answer: impl Future<Outp
     }
 }
 
-/// Awaits `outcome`. Returns `None` if `other` is ready first.
+/// Awaits `outcome`. Returns `None` once `other` is ready, so a cancelled call never starts.
 async fn unless<T>(outcome: impl Future<Output = T>, mut other: impl FnMut(&mut Context<'_>) -> Poll<()>) -> Option<T> {
     let mut outcome = pin!(outcome);
-    poll_fn(|context| match outcome.as_mut().poll(context) {
-        Poll::Ready(outcome) => Poll::Ready(Some(outcome)),
-        Poll::Pending => other(context).map(|()| None),
+    poll_fn(|context| match other(context) {
+        Poll::Ready(()) => Poll::Ready(None),
+        Poll::Pending => outcome.as_mut().poll(context).map(Some),
     })
     .await
 }

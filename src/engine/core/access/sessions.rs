@@ -109,8 +109,8 @@ impl State {
 fn is_members_own(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } | Command::SetInstance { .. } | Command::ChangeAccess(_) => true,
-        // A member sends this release itself, to withdraw the claim of a caller that has stopped
-        // waiting.
+        // A member withdraws the claims of a caller that has stopped waiting.
+        Command::Withdraw(_) => true,
         Command::Release { which, .. } => matches!(which, Which::Attempt { .. }),
         _ => false,
     }

@@ -25,7 +25,16 @@ fn open(id: SessionId) -> Command {
 
 fn claim(name: &'static str, session: SessionId) -> Command {
     let (name, suffix, value) = (Bytes::from(name), Bytes::new(), Bytes::new());
-    Command::Claim(Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt: 1, only_if_free: false })
+    Command::Claim(Claim {
+        name,
+        session,
+        suffix,
+        mode: Mode::Exclusive,
+        value,
+        attempt: 1,
+        call: 0,
+        only_if_free: false,
+    })
 }
 
 fn put(value: &'static str) -> Command {

@@ -11,7 +11,16 @@ fn state() -> State {
     let open = |id| Command::OpenSession(OpenSession::new(id, 5000, "app"));
     let claim = |session, mode| {
         let (name, suffix) = (Bytes::from("lock"), Bytes::from("s"));
-        Command::Claim(Claim { name, session, suffix, mode, value: "v".into(), attempt: 3, only_if_free: false })
+        Command::Claim(Claim {
+            name,
+            session,
+            suffix,
+            mode,
+            value: "v".into(),
+            attempt: 3,
+            call: 0,
+            only_if_free: false,
+        })
     };
     let put = |key: &str, session| {
         let put = Put { session, prev: true, ..Put::new(key.to_owned(), "value") };

@@ -84,7 +84,16 @@ fn state() -> State {
     };
     let claim = |name: &str, id, mode| {
         let (name, suffix, value) = (name.to_owned().into(), "suffix".into(), "value".into());
-        Command::Claim(Claim { name, session: SessionId(id), suffix, mode, value, attempt: 1, only_if_free: false })
+        Command::Claim(Claim {
+            name,
+            session: SessionId(id),
+            suffix,
+            mode,
+            value,
+            attempt: 1,
+            call: 0,
+            only_if_free: false,
+        })
     };
     let mut requests: Vec<Request> = [
         open(5),

@@ -9,7 +9,9 @@ use ringfence_core::{
     Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
     SessionKind, State, Txn,
     access::{AccessChange, User},
+    calls::{Call, CallClaims},
     query::Stats,
+    snapshot::Record,
 };
 use ringfence_proto::peer;
 
@@ -41,6 +43,7 @@ fn state() -> State {
             mode: Mode::Semaphore(1),
             value,
             attempt: 1,
+            call: 0,
             only_if_free: false,
         })
     };
@@ -109,6 +112,35 @@ fn level_4() {
     check_peer_messages(4, &requests, &results);
 }
 
+#[test]
+fn level_5() {
+    let (name, session, suffix) = (Bytes::from("/lock"), SessionId(5), Bytes::from("s"));
+    let claim = |call| {
+        let (name, suffix, mode, value) = (name.clone(), suffix.clone(), Mode::Exclusive, Bytes::new());
+        Command::Claim(Claim { name, session, suffix, mode, value, attempt: 3, call, only_if_free: false })
+    };
+    let second =
+        CallClaims { names: vec![name.clone()], session, suffix: suffix.clone(), call: Call { id: 2, attempt: 3 } };
+    let commands = [
+        Command::RaiseLevel { level: 5 },
+        claim(1),
+        claim(2),
+        Command::Requeue(second.clone()),
+        Command::Withdraw(second),
+    ];
+    let (mut state, requests) = (state(), commands.map(Request::from));
+    assert!(requests[1..].iter().all(|request| request.level() == 5));
+    let results = state.apply(&Entry { clock_ms: 3, wall_ms: 4, requests: requests.to_vec() }).replies;
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    check_log(5, &requests);
+    check_snapshot(5, &state);
+    check_peer_messages(5, &requests, &results);
+
+    let is_calls = |record| matches!(record, Ok(Record::Calls(_)));
+    assert!(state.records().any(is_calls) && !state.backup_records().any(is_calls));
+    assert_eq!(state.backup_level(), 2);
+}
+
 fn check_log(level: u32, requests: &[Request]) {
     let entry = Entry { clock_ms: 5, wall_ms: 6, requests: requests.to_vec() };
     let entry = LogEntry { log_id: place(0), payload: Payload::Normal(Proposal::new(&entry).unwrap()) };
@@ -118,7 +150,7 @@ fn check_log(level: u32, requests: &[Request]) {
     assert_eq!(then, now, "older versions must be able to read what this one writes");
 }
 
-fn check_snapshot_and_backup(level: u32, state: &State) {
+fn check_snapshot(level: u32, state: &State) {
     let meta = SnapshotMeta {
         last_log_id: Some(place(9)),
         last_membership: StoredMembership::new(Some(place(8)), membership()),
@@ -131,7 +163,10 @@ fn check_snapshot_and_backup(level: u32, state: &State) {
     assert!(read.records().map(Result::unwrap).eq(state.records().map(Result::unwrap)));
     // Equal hashes show that these requests still have the same effect.
     assert_eq!(read.read(&Stats), state.read(&Stats));
+}
 
+fn check_snapshot_and_backup(level: u32, state: &State) {
+    check_snapshot(level, state);
     let origin = Origin { cluster: CLUSTER, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };
     let mut frames = backup::begin(origin, state).unwrap();
     for gathered in backup::gathered(state).map(Result::unwrap) {

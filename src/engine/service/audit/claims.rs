@@ -93,7 +93,7 @@ impl Tracker {
 
     /// Returns an entry's audit events, sorted by their claims' tokens.
     fn events(&mut self, replica: &Replica, entry: &Entry, outcome: &Outcome) -> Vec<Event> {
-        let Causes { waits, released, closed } = self.causes(replica, entry, outcome);
+        let Causes { waits, released, withdrawn, closed } = self.causes(replica, entry, outcome);
         let mut events = Vec::new();
         let event = |event, why, of: &Grant, principals: &BTreeMap<SessionId, String>| Event {
             wall_ms: entry.wall_ms,
@@ -122,6 +122,7 @@ impl Tracker {
                 Some(why) => why,
                 None if closed.contains(&claim.session) => "closed",
                 None if outcome.expired.contains(&claim.session) => "expired",
+                None if withdrawn.contains(&(claim.session, claim.name.clone())) => "released",
                 None => "deleted",
             };
             let kind = match why {
@@ -159,6 +160,9 @@ impl Tracker {
                 (Command::Release { .. }, Ok(Reply::Released(claim))) => {
                     causes.released.insert((claim.token, claim.key.clone()), "released");
                 }
+                (Command::Withdraw(claims) | Command::Requeue(claims), Ok(_)) => {
+                    causes.withdrawn.extend(claims.names.iter().map(|name| (claims.session, name.clone())));
+                }
                 (_, Ok(Reply::Released(claim))) => {
                     causes.released.insert((claim.token, claim.key.clone()), "forced");
                 }
@@ -190,6 +194,8 @@ impl Tracker {
 /// The reasons why an entry created or removed claims.
 #[derive(Default)]
 struct Causes {
+    /// The sessions and names of the claims that a member withdrew or requeued.
+    withdrawn: BTreeSet<(SessionId, Bytes)>,
     waits: Vec<Grant>,
     /// The claims that a request released, each with the reason.
     released: BTreeMap<(Token, Bytes), &'static str>,

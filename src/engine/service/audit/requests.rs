@@ -163,6 +163,8 @@ fn of_command(command: &Command) -> Option<Event> {
         | Command::RenewSessions { .. }
         | Command::AttachSession { .. }
         | Command::CloseSession { .. }
+        | Command::Withdraw(_)
+        | Command::Requeue(_)
         | Command::Proclaim { .. }
         | Command::AdvanceRevision { .. }
         | Command::RaiseLevel { .. }

@@ -29,6 +29,7 @@ fn claim(id: u64) -> Command {
         mode: Mode::Exclusive,
         value: "a value".into(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     })
 }

@@ -55,6 +55,7 @@ fn each_session(request: &Request, check: &mut Check<'_>) -> Result<(), ServiceE
         Command::Txn(txn) => each_session_of(txn, check),
         Command::Tree(tree) => tree.session.map_or(Ok(()), |session| check(session, Binds::Nothing)),
         Command::Claim(claim) => check(claim.session, Binds::Claim(claim)),
+        Command::Withdraw(claims) | Command::Requeue(claims) => check(claims.session, Binds::Nothing),
         Command::Release { session, .. } | Command::Proclaim { session, .. } | Command::CloseSession { id: session } => {
             check(*session, Binds::Nothing)
         }

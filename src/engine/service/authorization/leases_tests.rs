@@ -47,7 +47,16 @@ fn txn(then: Vec<Op>) -> Command {
 
 fn claim(name: &'static str) -> Claim {
     let (suffix, value) = (Bytes::new(), Bytes::new());
-    Claim { name: name.into(), session: LEASE, suffix, mode: Mode::Shared, value, attempt: 1, only_if_free: false }
+    Claim {
+        name: name.into(),
+        session: LEASE,
+        suffix,
+        mode: Mode::Shared,
+        value,
+        attempt: 1,
+        call: 0,
+        only_if_free: false,
+    }
 }
 
 fn is_foreign<T: std::fmt::Debug>(answer: Result<T, ServiceError>) {

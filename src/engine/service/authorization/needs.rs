@@ -119,6 +119,7 @@ impl Guarded for Command {
             // owners and passwords.
             Self::RenewSessions { .. } | Self::CloseSession { .. } | Self::AttachSession { .. } => Vec::new(),
             Self::Claim(claim) => vec![Need::Lock(name(&claim.name))],
+            Self::Withdraw(claims) | Self::Requeue(claims) => claims.names.iter().map(name).map(Need::Lock).collect(),
             Self::Release { name: released, .. } => vec![Need::Lock(name(released))],
             Self::Proclaim { name: proclaimed, .. } => vec![Need::Lock(name(proclaimed))],
             // Setting the permits affects other users' claims, so the caller also needs write

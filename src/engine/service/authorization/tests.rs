@@ -200,6 +200,7 @@ async fn every_service_call_checks_permissions() {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     };
     forbidden(alice.claim(claim("b"), None).await.unwrap_err());
@@ -228,6 +229,7 @@ async fn watches_and_waits_end_when_the_rules_forbid_them() {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     };
     assert!(alice.claim(claim(1), None).await.unwrap().owner);
@@ -324,7 +326,7 @@ async fn a_deletion_releases_only_claims_that_its_caller_may_release() {
     let claim = async |name: &'static str| {
         let (suffix, value) = (Bytes::new(), Bytes::new());
         let (mode, attempt, only_if_free) = (Mode::Exclusive, 1, true);
-        let claim = Claim { name: name.into(), session, suffix, mode, value, attempt, only_if_free };
+        let claim = Claim { name: name.into(), session, suffix, mode, value, attempt, call: 0, only_if_free };
         root.claim(claim, None).await.unwrap().key
     };
     for (name, may) in [("a", true), ("b", false)] {

@@ -25,8 +25,16 @@ fn apply(replica: &Replica, ms: u64, commands: impl IntoIterator<Item = Command>
 
 fn open_and_claim(id: u64) -> [Command; 2] {
     let (session, suffix, value) = (SessionId(id), Bytes::new(), Bytes::new());
-    let claim =
-        Claim { name: "l".into(), session, suffix, mode: Mode::Exclusive, value, attempt: 1, only_if_free: false };
+    let claim = Claim {
+        name: "l".into(),
+        session,
+        suffix,
+        mode: Mode::Exclusive,
+        value,
+        attempt: 1,
+        call: 0,
+        only_if_free: false,
+    };
     [Command::OpenSession(OpenSession::new(session, 1000, format!("job {id}"))), Command::Claim(claim)]
 }
 

@@ -59,7 +59,6 @@ pub(super) async fn submit(
     inner: &Arc<Inner>,
     requests: Vec<Request>,
     origin: Origin,
-
     spans: Vec<TraceSpan>,
 ) -> Result<Replies, WriteError> {
     if inner.stopping.is_stopping() {
@@ -95,7 +94,11 @@ async fn run(inner: Arc<Inner>, kind: Kind) {
     while !lane.end_runner() {
         lane.queue.assemble().await;
         let Some((way, seen)) = way(&inner, &lane.queue).await else { continue };
-        let batch = gather(kind, &lane.queue, &way);
+        if let Some(end) = inner.pauses.catch_up_end() {
+            sleep_until(end).await;
+            continue;
+        }
+        let batch = gather(&inner, kind, &way);
         if !batch.is_empty() && carry(&inner, kind, &way, &seen, batch).await {
             return;
         }
@@ -181,9 +184,9 @@ async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
     }
 }
 
-/// Takes the next batch. Groups that have timed out are answered with an error. So are groups that
-/// another member forwarded, if they would have to be forwarded again.
-fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
+/// Takes the next batch. Groups that have timed out or were abandoned get an error. So do groups
+/// that another member forwarded, if they would have to be forwarded again.
+fn gather(inner: &Inner, kind: Kind, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
         Kind::Lease => "lease",
@@ -191,9 +194,9 @@ fn gather(kind: Kind, queue: &Queue, way: &Way) -> Vec<Group> {
         Kind::Data => "data",
     });
     let mut batch = Vec::new();
-    for group in queue.gather() {
+    for group in inner.lanes.of(kind).queue.gather() {
         let stranded = group.is_forwarded() && matches!(way, Way::There(_));
-        if stranded || group.deadline <= now {
+        if stranded || group.deadline <= now || group.is_abandoned(&inner.pauses, now) {
             group.answer(Err(WriteError::NoLeader));
         } else {
             // Derive the time in the queue from the deadline, which is the arrival time plus

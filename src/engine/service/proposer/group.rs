@@ -9,7 +9,7 @@ use std::{
 use ringfence_core::{Command, Op, Refusal, Reply, Request, Span, Txn, access::AccessChange};
 use tokio::{sync::oneshot, time::Instant};
 
-use super::errors::WriteError;
+use super::{errors::WriteError, interest::Interest, pauses::Pauses};
 use crate::trace::TraceSpan;
 
 /// How long a write waits for a leader. It is long enough for several elections.
@@ -98,6 +98,8 @@ pub struct Group {
     pub maybe_done: bool,
     /// When the proposer stops waiting for a leader.
     pub deadline: Instant,
+    /// Says whether the caller still wants the writes.
+    pub interest: Interest,
     /// One span for each trace that the group belongs to.
     pub spans: Vec<TraceSpan>,
     /// Sends the answer to the caller.
@@ -119,6 +121,7 @@ impl Group {
             origin,
             maybe_done: false,
             deadline: Instant::now() + patience,
+            interest: Interest::current(),
             spans: Vec::new(),
             answer,
         }
@@ -128,6 +131,13 @@ impl Group {
     /// again.
     pub fn is_forwarded(&self) -> bool {
         self.origin == Origin::Members
+    }
+
+    /// Whether the caller has given up, and may have retried elsewhere. Never true for a
+    /// connection's ordered writes: their sequence numbers keep a late one from doing harm.
+    pub fn is_abandoned(&self, pauses: &Pauses, now: Instant) -> bool {
+        (self.answer.is_closed() || self.interest.has_ended(pauses, now))
+            && self.requests.iter().all(|request| request.connection == 0)
     }
 
     /// The group's size.
@@ -209,6 +219,7 @@ pub fn weight(request: &Request) -> usize {
         Command::AttachSession { password, .. } => password.len(),
         Command::Claim(claim) => claim.name.len() + claim.suffix.len() + claim.value.len(),
         Command::Release { name, .. } | Command::SetPermits { name, .. } => name.len(),
+        Command::Withdraw(claims) | Command::Requeue(claims) => claims.names.iter().map(|name| name.len()).sum(),
         Command::Proclaim { name, value, .. } => name.len() + value.len(),
         Command::ChangeAccess(change) => access_weight(change),
         Command::AdvanceRevision { .. }

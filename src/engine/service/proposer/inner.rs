@@ -7,7 +7,7 @@ use ringfence_consensus::Consensus;
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-use super::{Acknowledged, clock::Clock, consensus_slot::ConsensusSlot, lanes::Lanes, quota::Quota};
+use super::{Acknowledged, clock::Clock, consensus_slot::ConsensusSlot, lanes::Lanes, pauses::Pauses, quota::Quota};
 
 pub(super) struct Inner {
     pub replica: Arc<Replica>,
@@ -15,6 +15,7 @@ pub(super) struct Inner {
     pub consensus: ConsensusSlot,
     pub acknowledged: Arc<Acknowledged>,
     pub lanes: Lanes,
+    pub pauses: Pauses,
     /// The clock for the current term, if this node is the leader.
     pub clock: RwLock<Option<Arc<Clock>>>,
     pub clock_started: Notify,

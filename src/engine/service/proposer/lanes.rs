@@ -46,6 +46,8 @@ impl Kind {
         match command {
             Command::RenewSessions { .. } | Command::AttachSession { .. } | Command::CloseSession { .. } => Self::Lease,
             Command::Claim(_)
+            | Command::Withdraw(_)
+            | Command::Requeue(_)
             | Command::Release { .. }
             | Command::ForceRelease { .. }
             | Command::SetPermits { .. }

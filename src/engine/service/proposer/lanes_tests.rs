@@ -20,8 +20,17 @@ fn delete(key: Bytes) -> Request {
 
 fn claim(name: &'static str, session: u64) -> Request {
     let (name, session, suffix, value) = (name.into(), SessionId(session), Bytes::new(), Bytes::new());
-    Command::Claim(Claim { name, session, suffix, mode: Mode::Exclusive, value, attempt: 1, only_if_free: false })
-        .into()
+    Command::Claim(Claim {
+        name,
+        session,
+        suffix,
+        mode: Mode::Exclusive,
+        value,
+        attempt: 1,
+        call: 0,
+        only_if_free: false,
+    })
+    .into()
 }
 
 /// Takes a lock, queues a waiter if the lock is `contended`, and returns the owner's key.

@@ -24,10 +24,12 @@ pub(crate) mod fake;
 mod group;
 mod history;
 mod inner;
+mod interest;
 mod lanes;
 #[cfg(test)]
 mod lanes_tests;
 mod leader;
+mod pauses;
 mod queue;
 mod quota;
 mod renewals;
@@ -39,7 +41,11 @@ mod turns;
 #[cfg(test)]
 mod turns_tests;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    pin::pin,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use parking_lot::RwLock;
 use ringfence_consensus::Consensus;
@@ -53,9 +59,12 @@ pub use self::{
     consensus_slot::ConsensusSlot,
     errors::WriteError,
     group::{PATIENCE, Replies},
+    interest::Interest,
     renewals::Renewed,
 };
-use self::{dispatch::submit, group::Origin, inner::Inner, lanes::Lanes, quota::Quota, renewals::Renewals};
+use self::{
+    dispatch::submit, group::Origin, inner::Inner, lanes::Lanes, pauses::Pauses, quota::Quota, renewals::Renewals,
+};
 #[cfg(not(madsim))]
 use crate::slow::SlowLog;
 use crate::{
@@ -85,6 +94,7 @@ impl Proposer {
                 consensus: ConsensusSlot::default(),
                 acknowledged: Arc::default(),
                 lanes: Lanes::default(),
+                pauses: Pauses::default(),
                 clock: RwLock::default(),
                 clock_started: Notify::new(),
                 history_bytes_max,
@@ -102,6 +112,15 @@ impl Proposer {
         self.inner.consensus.set(node.clone());
         tokio::spawn(leader::run(self.inner.clone(), node));
         tokio::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
+        let inner = self.inner.clone();
+        tokio::spawn(async move {
+            futures::future::select(pin!(inner.stopping.wait()), pin!(inner.pauses.watch())).await;
+        });
+    }
+
+    /// Whether a pause of this process ended less than `time` ago.
+    pub(crate) fn was_paused_within(&self, time: Duration) -> bool {
+        self.inner.pauses.ended_within(time)
     }
 
     /// Makes the server log writes and reads that take longer than `limit_ms`. A limit of 0 turns
@@ -122,6 +141,12 @@ impl Proposer {
         self.opening.get_or_init(Stopping::new).clone()
     }
 
+    /// Waits until clients' writes are no longer held back.
+    pub(crate) async fn opened(&self) -> Result<(), WriteError> {
+        let Some(opening) = self.opening.get().filter(|opening| !opening.is_stopping()) else { return Ok(()) };
+        Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)
+    }
+
     /// Returns the record of writes that this member has acknowledged, which the reader shares.
     pub(crate) fn acknowledged(&self) -> Arc<Acknowledged> {
         self.inner.acknowledged.clone()
@@ -136,7 +161,7 @@ impl Proposer {
     /// Returns one reply for each request.
     ///
     /// The call waits up to [`PATIENCE`] for a leader, plus raft's own timeout for a quorum.
-    /// Dropping the future doesn't cancel the requests.
+    /// Dropping the future cancels the requests, unless they have been sent.
     ///
     /// # Errors
     /// See [`WriteError`], which says whether the requests may have been applied.
@@ -161,9 +186,7 @@ impl Proposer {
         trace: Option<Trace>,
         requests: Vec<Request>,
     ) -> Result<Replies, WriteError> {
-        if let Some(opening) = self.opening.get().filter(|opening| !opening.is_stopping()) {
-            Box::pin(tokio::time::timeout(PATIENCE, opening.wait())).await.map_err(|_| WriteError::NoLeader)?;
-        }
+        self.opened().await?;
         submit(&self.inner, requests, Origin::Principal(user.to_owned()), spans(trace)).await
     }
 

@@ -41,6 +41,7 @@ fn claim(name: &str) -> Request {
         mode: Mode::Exclusive,
         value: vec![b'v'; VALUE_BYTES].into(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     };
     Command::Claim(claim).into()

@@ -333,6 +333,7 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     };
     let asked = [Command::RenewSessions { ids: vec![SessionId(7)] }, Command::Claim(claim)].map(|command| {

@@ -61,11 +61,27 @@ impl ConnectionSession {
         }
     }
 
-    /// Waits until a third of the TTL has passed, and renews the session. Cancel safe.
+    /// Whether the last renewal is recent enough to tell the client of it. The client counts the
+    /// rest of the TTL from that message.
+    fn is_fresh(&self) -> bool {
+        self.renewed.elapsed() < self.ttl / 3
+    }
+
+    /// Waits until a third of the TTL has passed, and renews the session. On return, two thirds of
+    /// the TTL remain, even if this member was paused meanwhile. Cancel safe.
     ///
     /// # Errors
     /// [`Loss::SessionGone`], [`Loss::NotRenewed`].
     pub async fn keep_alive(&mut self) -> Result<(), Loss> {
+        loop {
+            self.renew().await?;
+            if self.is_fresh() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn renew(&mut self) -> Result<(), Loss> {
         sleep_until(self.renewed + self.ttl / 3).await;
         let (end, pause) = (self.renewed + self.ttl * LEASE_PER_CENT / 100, self.ttl / 20);
         self.renewed = loop {
@@ -155,6 +171,10 @@ impl Hold {
                 kept = session.keep_alive() => kept.map_err(|_| ServiceError::ClaimLost)?,
             }
         }
+        // After a pause, this member may see a grant whose session has expired since.
+        if !session.is_fresh() {
+            session.keep_alive().await.map_err(|_| ServiceError::ClaimLost)?;
+        }
         let owners_changed = views.iter().map(|view| service.member().hub.queue(view.name.clone())).collect();
         let (limit, successor) = (Box::pin(pending()), Box::pin(pending()));
         Ok(Self { claims: views, session, owners_changed, leaving: service.leaving(), limit, successor })
@@ -193,7 +213,11 @@ impl Hold {
                     self.session.is_left_to_expire = true;
                     return Err(Loss::HeldTooLong);
                 }
-                _ = &mut self.leaving => return Err(Loss::MemberLeaving),
+                _ = &mut self.leaving => {
+                    // The client may be cut off too, and rely on the rest of its lease.
+                    self.session.is_left_to_expire = true;
+                    return Err(Loss::MemberLeaving);
+                }
                 () = async { changed.await.0 } => {}
                 () = &mut self.successor => {
                     self.successor = Box::pin(pending());

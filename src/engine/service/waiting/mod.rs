@@ -23,7 +23,9 @@ use futures::future::BoxFuture;
 use ringfence_core::{
     Claim, ClaimView, Command, OpenSession, Request, Span,
     access::SessionOwner,
-    query::{ClaimByKey, Session},
+    calls::ATTEMPT_OPENING,
+    levels::LEVEL_CALLS,
+    query::{CallsOf, ClaimByKey, Session},
 };
 
 pub use self::wait::Until;
@@ -31,13 +33,10 @@ pub(crate) use self::{
     successor::successor,
     wait::{Start, wait},
 };
-#[cfg(madsim)]
-use crate::mistakes::{is_set, split};
 use crate::{
     authorization::{self, Need},
     errors::ServiceError,
     service::Service,
-    write_path::Scope,
 };
 
 type Result<T> = std::result::Result<T, ServiceError>;
@@ -89,7 +88,8 @@ impl Service {
     }
 
     /// Waits like [`Service::claim`] for a claim that [`Service::claim_with_ttl`] has queued. It
-    /// needs no log entry if this member has applied the claim.
+    /// needs no log entry if this member has applied the claim. The claim then doesn't list this
+    /// call, so use it only for requests that can't be resent.
     ///
     /// # Errors
     /// As [`Service::claim`].
@@ -101,26 +101,46 @@ impl Service {
         })
     }
 
-    async fn enqueue(&self, session: Option<OpenSession>, claims: Vec<Claim>, until: Until) -> Result<Vec<ClaimView>> {
-        let (service, mut requests) = (self.clone(), Vec::with_capacity(claims.len() + 1));
+    async fn enqueue(
+        &self,
+        session: Option<OpenSession>,
+        mut claims: Vec<Claim>,
+        until: Until,
+    ) -> Result<Vec<ClaimView>> {
+        let mut requests = Vec::with_capacity(claims.len() + 1);
         if let Some(session) = session {
             requests.push(self.accept(Command::OpenSession(session).into()).await?);
         }
         // Count a set as one request. Otherwise a large set could never pass a low rate limit.
         self.count().await?;
         for claim in &claims {
-            let request = Request::from(Command::Claim(claim.clone()));
-            self.member().check(&request).await?;
-            requests.push(request);
+            self.member().check(&Command::Claim(claim.clone()).into()).await?;
         }
-        // Propose in a separate task, which outlives a cancelled caller: the withdrawal must wait
-        // until the claims' outcome is known.
-        let proposed = tokio::spawn(async move {
-            #[cfg(madsim)]
-            ringfence_probes::plant!(SetInTwoEntries if is_set(&requests) => return split(&service, requests).await);
-            service.execute(&mut requests, Scope::All, &mut 0).await
-        });
-        wait(self, claims, Start::Proposed(proposed), until).await
+        self.identify(&mut claims, until).await?;
+        requests.extend(claims.iter().map(|claim| Request::from(Command::Claim(claim.clone()))));
+        wait(self, claims, Start::Unsent(requests), until).await
+    }
+
+    /// Gives the claims a new call id, if the cluster's level allows it.
+    async fn identify(&self, claims: &mut [Claim], until: Until) -> Result<()> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LastCallTakesClaim => return Ok(()));
+        let member = self.member();
+        if member.replica.level() < LEVEL_CALLS {
+            // A call without an id can't withdraw, so make sure that this member isn't just behind.
+            member.proposer.opened().await?;
+            member.reader.linearizable().await?;
+        }
+        if member.replica.level() >= LEVEL_CALLS {
+            let id = rand::random_range(1..=u64::MAX);
+            for claim in claims {
+                claim.call = id;
+                if until == Until::Queued {
+                    claim.attempt = ATTEMPT_OPENING;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Looks in the locally applied state for a claim that was made in the entry that opened its
@@ -134,7 +154,8 @@ impl Service {
         let key = state.read(&Session(claim.session)).ok()?.keys.pop()?;
         let found = state.read(&ClaimByKey { key }).ok()??;
         let is_same = (&found.name, &found.suffix, found.mode) == (&claim.name, &claim.suffix, claim.mode);
-        (is_same && (is_own || !member.replica.rules().enforced)).then_some(found)
+        let is_untouched = matches!(state.read(&CallsOf(found.key.clone())).ok()?[..], [call] if call.is_opening());
+        (is_same && is_untouched && (is_own || !member.replica.rules().enforced)).then_some(found)
     }
 }
 

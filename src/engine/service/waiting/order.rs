@@ -8,10 +8,15 @@
 //! **The first waiter moves to the back if a later waiter has a higher priority.** After at most
 //! one move per waiter, the candidate with the highest priority is next in line.
 
-use ringfence_core::{ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Request, State, query::Queue};
+use ringfence_core::{
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Reply, Request, State, levels::LEVEL_CALLS, query::Queue,
+};
 use ringfence_proto::claims::{self, priority_of};
 
-use crate::withdrawals::release_of;
+use crate::{
+    proposer::Replies,
+    withdrawals::{call_claims, release_of},
+};
 
 /// How many of the waiters behind it the first waiter checks for a higher priority. The limit
 /// bounds the work for each change of a long queue.
@@ -27,8 +32,8 @@ pub(super) fn check_set(set: &[Claim]) -> Result<(), Refusal> {
     Err(Refusal::InvalidArgument("a set needs a numbered attempt: send 1, and add 1 for each retry".to_owned()))
 }
 
-/// Whether a claim may be requeued. A claim with a random attempt number may not be. Such an
-/// attempt replaces any other attempt, so the requeue could take over the claim of a newer call.
+/// Whether a claim may be requeued. A claim with a random attempt number may not be, because the
+/// state can't tell which calls such an attempt supersedes.
 fn can_requeue(claim: &Claim) -> bool {
     claim.attempt < ATTEMPT_DRAWN
 }
@@ -63,9 +68,28 @@ pub(super) fn is_outranked(state: &State, claim: &ClaimView, priority: u16) -> R
     Ok(waiters(1 + RIVALS_MAX)?.iter().any(|rival| priority_of(&rival.suffix) > Some(priority)))
 }
 
-/// Builds the requests that release these claims and make them again. The claims keep their keys,
-/// and get new tokens. A release fails if a newer attempt has taken its claim over.
-pub(super) fn requeue(claims: &[Claim]) -> Vec<Request> {
-    let again = claims.iter().map(|claim| Request::from(Command::Claim(claim.clone())));
-    claims.iter().map(release_of).chain(again).collect()
+/// Builds the requests that move these claims to the back, and then report them. The claims keep
+/// their keys, and get new tokens. `None` if the claims can't be moved safely at this level.
+pub(super) fn requeue(claims: &[Claim], level: u32) -> Option<Vec<Request>> {
+    let moves = match claims {
+        _ if level >= LEVEL_CALLS => vec![Command::Requeue(call_claims(claims)?).into()],
+        // Another call may report the grant meanwhile. The first request replaces the attempt
+        // number only if the claim is an owner, and the release then fails.
+        [claim] => {
+            let guard = Claim { only_if_free: true, attempt: ATTEMPT_DRAWN, ..claim.clone() };
+            vec![Command::Claim(guard).into(), release_of(claim)]
+        }
+        _ => return None,
+    };
+    Some(moves.into_iter().chain(claims.iter().map(|claim| Command::Claim(claim.clone()).into())).collect())
+}
+
+/// Drops the replies that the guard of a [`requeue`] below level 5 has caused.
+pub(super) fn without_guard(mut replies: Replies) -> Replies {
+    match replies.first() {
+        Some(Ok(Reply::Claimed(_))) => replies.truncate(1),
+        Some(Err(Refusal::LockHeld { .. })) => drop(replies.remove(0)),
+        _ => {}
+    }
+    replies
 }

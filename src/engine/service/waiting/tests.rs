@@ -5,7 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_consensus::ProposeError;
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, SessionId, Token, Which, query::Queue,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, SessionId, Token, Which, levels::LEVEL_CALLS,
+    query::Queue,
 };
 use tokio::{
     task::JoinHandle,
@@ -35,7 +36,12 @@ struct Queues {
 
 impl Queues {
     fn new() -> Self {
+        Self::at_level(LEVEL_CALLS)
+    }
+
+    fn at_level(level: u32) -> Self {
         let (cluster, service) = service();
+        apply(&cluster, vec![Command::RaiseLevel { level }]);
         let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 3_600_000, ""));
         apply(&cluster, (1..=5).map(open).collect());
         Self { cluster, service }
@@ -84,6 +90,7 @@ fn set(names: &[&'static str], session: u64, attempt: u64) -> Vec<Claim> {
         mode: Mode::Exclusive,
         value: Bytes::new(),
         attempt,
+        call: 0,
         only_if_free: false,
     };
     names.iter().map(claim).collect()
@@ -182,17 +189,18 @@ async fn a_set_that_breaks_a_rule_or_a_role_never_enters_the_log() {
 
 #[tokio::test]
 async fn waiters_requeue_until_the_highest_priority_is_next() {
-    let queues = Queues::new();
-    queues.put(set(&["e"], 1, 1));
-    let _low = queues.ask(candidate(2, 1, 1));
-    queues.reach("e", &[1, 2]).await;
-    let _equal = queues.ask(candidate(3, 1, 1));
-    queues.reach("e", &[1, 2, 3]).await;
-    let best = queues.ask(candidate(4, 9, 1));
-    queues.reach("e", &[1, 4, 2, 3]).await;
-    queues.release("e", 1);
-    assert_eq!(ended(best).await.unwrap()[0].token, queues.token("e", 4));
-    assert!(queues.token("e", 2) > queues.token("e", 4));
+    for queues in [Queues::at_level(LEVEL_CALLS - 1), Queues::new()] {
+        queues.put(set(&["e"], 1, 1));
+        let _low = queues.ask(candidate(2, 1, 1));
+        queues.reach("e", &[1, 2]).await;
+        let _equal = queues.ask(candidate(3, 1, 1));
+        queues.reach("e", &[1, 2, 3]).await;
+        let best = queues.ask(candidate(4, 9, 1));
+        queues.reach("e", &[1, 4, 2, 3]).await;
+        queues.release("e", 1);
+        assert_eq!(ended(best).await.unwrap()[0].token, queues.token("e", 4));
+        assert!(queues.token("e", 2) > queues.token("e", 4));
+    }
 }
 
 #[tokio::test]
@@ -208,8 +216,34 @@ async fn a_requeue_with_an_unknown_outcome_reports_no_grant() {
 }
 
 #[tokio::test]
-async fn an_old_call_does_not_move_the_claim_of_a_newer_one() {
-    let queues = Queues::new();
+async fn both_copies_of_a_request_follow_their_claim_to_the_back() {
+    for queues in [Queues::at_level(LEVEL_CALLS - 1), Queues::new()] {
+        queues.put(set(&["e"], 1, 1));
+        let copies = [(); 2].map(|()| queues.ask(candidate(2, 1, 1)));
+        queues.reach("e", &[1, 2]).await;
+        queues.put(candidate(3, 9, 1));
+        queues.reach("e", &[1, 3, 2]).await;
+        queues.release("e", 1);
+        queues.release("e", 3);
+        for copy in copies {
+            assert_eq!(ended(copy).await.unwrap(), queues.claims("e"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_late_requeue_moves_no_leader() {
+    for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
+        let queues = Queues::at_level(level);
+        let won = ended(queues.ask(candidate(2, 1, 1))).await.unwrap();
+        queues.cluster.proposer.propose(super::order::requeue(&candidate(2, 1, 1), level).unwrap()).await.unwrap();
+        assert_eq!(queues.claims("e"), won);
+    }
+}
+
+#[tokio::test]
+async fn below_level_5_an_old_call_does_not_move_the_claim_of_a_newer_one() {
+    let queues = Queues::at_level(LEVEL_CALLS - 1);
     queues.put(set(&["e"], 1, 1));
     let old = queues.ask(candidate(2, 1, 1));
     queues.reach("e", &[1, 2]).await;

@@ -10,25 +10,28 @@
 
 use std::{
     fmt::Display,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures::future::select_all;
 use ringfence_core::{
-    Claim, ClaimView, Refusal, Reply, Span, Token,
-    query::{ClaimByKey, Queue},
+    Claim, ClaimView, Refusal, Reply, Request, Span, Token,
+    query::{CallsOf, ClaimByKey, Queue},
 };
 use tokio::{sync::oneshot, time::timeout};
 
 use super::order;
+#[cfg(madsim)]
+use crate::mistakes::{is_set, split};
 use crate::{
     authorization::{Lasting, Need},
     errors::ServiceError,
     member::{Leaving, Member},
-    proposer::{Replies, WriteError},
+    proposer::{Interest, Replies, WriteError},
     service::Service,
     watch::Signal,
-    withdrawals::{Claiming, Withdrawal, has_claimed},
+    withdrawals::{self, Claiming, Withdrawal, call_of, has_claimed},
     write_path::Scope,
 };
 
@@ -53,7 +56,8 @@ pub enum Until {
 
 /// The state of the claims when their wait begins.
 pub(crate) enum Start {
-    Proposed(Claiming),
+    /// These requests will make the claims.
+    Unsent(Vec<Request>),
     Queued(Vec<ClaimView>),
 }
 
@@ -117,8 +121,8 @@ impl Wait<'_> {
     /// Returns the claims once they stand in their queues with consecutive tokens.
     async fn queued(&mut self, start: Start) -> Result<Vec<ClaimView>> {
         let views = match start {
-            Start::Proposed(claiming) => {
-                let replies = self.outcome(claiming).await?;
+            Start::Unsent(requests) => {
+                let replies = self.propose(requests).await?;
                 self.views(replies)?
             }
             Start::Queued(views) => {
@@ -162,7 +166,7 @@ impl Wait<'_> {
             *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
         }
         loop {
-            let found = find_place(member, &views, priority);
+            let found = find_place(member, &self.claims, &views, priority);
             rights.iter_mut().try_for_each(Lasting::check)?;
             match found? {
                 Place::Granted(views) => return Ok(views),
@@ -175,29 +179,35 @@ impl Wait<'_> {
         }
     }
 
-    /// Moves the claims to the back of their queues. That is safe, because no caller has seen their
-    /// old tokens.
+    /// Moves the claims to the back of their queues. The state leaves them in place if another call
+    /// may have reported their tokens.
     async fn requeue(&mut self, _before: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
         self.has_requeued = true;
-        let (service, mut requests) = (self.service.clone(), order::requeue(&self.claims));
-        let proposed = tokio::spawn(async move { service.execute(&mut requests, Scope::All, &mut 0).await });
-        let replies = match self.outcome(proposed).await {
+        let level = self.service.member().replica.level();
+        let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
+        let replies = match self.propose(requests).await {
             #[cfg(madsim)]
             Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
-            // The requeue's outcome is unknown, so the requeue may still release the claims later.
-            // This call must therefore never report a grant. The client retries with a newer
-            // attempt number, which makes such a late release fail.
+            // The claims' tokens are unknown now. The client's retry finds them.
             Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
             replies => replies?,
         };
-        self.views(replies).map_err(|error| match error {
-            // A newer attempt has taken over one of the claims, or an operator has released it.
+        self.views(order::without_guard(replies)).map_err(|error| match error {
+            // Another call may have reported one of the claims, or an operator has released it.
             ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
             error => error,
         })
     }
 
-    async fn outcome(&mut self, claiming: Claiming) -> Result<Replies> {
+    /// Proposes in a separate task, which outlives a cancelled caller: the withdrawal must wait
+    /// until the claims' outcome is known.
+    async fn propose(&mut self, mut requests: Vec<Request>) -> Result<Replies> {
+        let (service, call) = (self.service.clone(), Arc::new(()));
+        let claiming = tokio::spawn(Interest::current().while_alive(&call).scope(async move {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(SetInTwoEntries if is_set(&requests) => return split(&service, requests).await);
+            service.execute(&mut requests, Scope::All, &mut 0).await
+        }));
         let outcome = self.claiming.insert(claiming).await;
         self.claiming = None;
         // The task is cancelled only when the runtime shuts down.
@@ -234,8 +244,9 @@ impl Wait<'_> {
 
     fn withdraw(&mut self, done: Option<oneshot::Sender<()>>) {
         let (claims, claiming, is_queued) = (std::mem::take(&mut self.claims), self.claiming.take(), self.is_queued);
-        if !claims.is_empty() && (is_queued || claiming.is_some()) {
-            self.service.member().withdrawals.push(Withdrawal { claims, is_queued, claiming, done });
+        let member = self.service.member();
+        if !claims.is_empty() && (is_queued || claiming.is_some()) && withdrawals::are_safe_at(member.replica.level()) {
+            member.withdrawals.push(Withdrawal { claims, is_queued, claiming, done });
         }
     }
 }
@@ -257,11 +268,17 @@ enum Place {
     Outranked,
 }
 
-fn find_place(member: &Member, views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
+fn find_place(member: &Member, claims: &[Claim], views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
     let (_, state) = member.replica.state();
     let mut found = Vec::with_capacity(views.len());
-    for view in views {
-        let Some(now) = state.read(&ClaimByKey { key: view.key.clone() })?.filter(|now| now.token == view.token) else {
+    for (claim, view) in claims.iter().zip(views) {
+        // The token changes if another call for the same claim requeues it.
+        let is_own = |now: &ClaimView| {
+            now.token == view.token
+                || priority.is_some()
+                    && state.read(&CallsOf(now.key.clone())).is_ok_and(|all| call_of(claim).is_among(&all))
+        };
+        let Some(now) = state.read(&ClaimByKey { key: view.key.clone() })?.filter(is_own) else {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::CLAIM_LOST_WAITING);
             return Err(ServiceError::ClaimLost);

@@ -5,6 +5,7 @@
 //! header may name a revision only after all of the watch's events up to that revision were sent.
 
 mod convert;
+mod standby;
 mod watches;
 
 use futures::{

@@ -12,7 +12,10 @@ use ringfence_service::{
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Status};
 
-use super::convert::{Wording, change, span};
+use super::{
+    convert::{Wording, change, span},
+    standby,
+};
 use crate::{
     errors::{self, COMPACTED, EtcdError, TOO_LARGE, TOO_MANY_REQUESTS},
     frontend::{header, signed},
@@ -265,7 +268,7 @@ impl Watches {
 
     /// Handles a watch that the service has ended. If the next revision that the watch needs is
     /// exactly the newest compacted revision, the watch resumes instead, because etcd still
-    /// delivers that revision.
+    /// delivers that revision. So does a [standby]'s watch.
     async fn over(&mut self, number: u64, end: End, open: Open<Progress>) -> Option<pb::WatchResponse> {
         let canceled = pb::WatchResponse { canceled: true, ..self.response_now(number.cast_signed()) };
         let (End::Compacted { compacted } | End::Slow { compacted }) = end else {
@@ -274,10 +277,16 @@ impl Watches {
             self.rules_changed = true;
             return None;
         };
-        if open.next_revision() == compacted
-            && let Some(changed) = self.service.remains(compacted, open.filter()).await
-        {
-            let (filter, begin) = (open.filter().clone(), Begin::At(compacted + 1));
+        let missed = match open.next_revision() {
+            next if next == compacted => self.service.remains(next, open.filter()).await.map(|changed| (changed, next)),
+            _ => None,
+        };
+        let missed = match missed {
+            None => standby::missed(&self.service, open.filter(), open.next_revision(), compacted).await,
+            missed => missed,
+        };
+        if let Some((changed, up_to)) = missed {
+            let (filter, begin) = (open.filter().clone(), Begin::At(up_to + 1));
             if self.open.begin(number, filter, begin, open.delivery(), open.own).await.is_ok() {
                 return self.events(number, changed.into_iter().map(change).collect(), false);
             }

@@ -33,7 +33,7 @@ use ringfence_proto::v1::{
     election_server::Election as _, kv_server::Kv as _, lock_server::Lock as _, pipeline_server,
     pipelined_answer::Answer, pipelined_call::Call,
 };
-use ringfence_service::{Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
+use ringfence_service::{Interest, Service, limits::RETRY_AFTER_MS, reader::AnswerPermit, trace::Trace};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -138,7 +138,7 @@ impl Services {
             Call::Put(request) => said(self.kv.put(Request::new(request)).await, Answer::Put),
             Call::Delete(request) => said(self.kv.delete(Request::new(request)).await, Answer::Delete),
             Call::Txn(request) => said(self.kv.txn(Request::new(request)).await, Answer::Txn),
-            Call::Acquire(request) => said(self.lock.acquire(Request::new(request)).await, Answer::Acquire),
+            Call::Acquire(request) => said(self.lock.acquire_pipelined(request).await, Answer::Acquire),
             Call::TryAcquire(request) => said(self.lock.try_acquire(Request::new(request)).await, Answer::Acquire),
             Call::AcquireAll(request) => said(self.lock.acquire_all(Request::new(request)).await, Answer::AcquireAll),
             Call::Release(request) => said(self.lock.release(Request::new(request)).await, Answer::Release),
@@ -266,9 +266,9 @@ impl Calls {
                     None => services.answer(call).await,
                 }
             };
-            let answer = match timeout_ms {
-                0 => answer.await,
-                _ => timeout(Duration::from_millis(timeout_ms.into()), answer)
+            let answer = match Duration::from_millis(timeout_ms.into()) {
+                Duration::ZERO => answer.await,
+                time => timeout(time, Interest::lasting(Some(time)).scope(answer))
                     .await
                     .unwrap_or_else(|_| failed(&deadline_exceeded())),
             };

@@ -28,6 +28,8 @@ mod unary;
 #[cfg(not(madsim))]
 pub use calls::{LASTING, calls};
 #[cfg(not(madsim))]
+pub use deadline::time as timeout_of;
+#[cfg(not(madsim))]
 pub use delivery::deliver;
 #[cfg(madsim)]
 pub use ringfence_listen::attended::noted;

@@ -81,6 +81,7 @@ pub async fn claim(ask: &mut Ask, session: SessionId) -> Result<(Claim, Option<D
         mode: mode(ask)?,
         value: ask.value().await?,
         attempt: ATTEMPT_DRAWN | rand::random::<u64>(),
+        call: 0,
         only_if_free,
     };
     // `wait=0` needs no timeout: the state refuses such a claim at once, and names the holder.

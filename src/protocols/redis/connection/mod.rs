@@ -261,6 +261,11 @@ impl<'a> Connection<'a> {
     }
 
     async fn execute(&mut self, work: Work) -> Result<Done> {
+        // A client that left during a pause has probably retried elsewhere. At other times a client
+        // may close its side early and still expect its commands to run.
+        if self.service.was_just_paused() && self.socket.has_input_ended().await {
+            return Err(Failure::Close);
+        }
         let job = Job { database: self.database, work };
         let done = Box::pin(self.shared.executor.run(&self.service, job, self.written)).await?;
         (self.database, self.written) = (done.database, done.revision);

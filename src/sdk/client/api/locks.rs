@@ -101,7 +101,9 @@ impl Locks {
     /// [`Error::NotHeld`] if there is no such claim.
     pub async fn release(&self, name: impl AsRef<[u8]>, session: SessionId, token: Token) -> Result<Claim> {
         let request = v1::LockReleaseRequest { name: copy(name), session_id: session, token, suffix: Bytes::new() };
-        let plan = self.client.write("release", Safety::Idempotent).about(session, token);
+        // Token 0 selects whichever claim the session has, so a late copy could release the next.
+        let safety = if token == 0 { Safety::Once } else { Safety::Idempotent };
+        let plan = self.client.write("release", safety).about(session, token);
         let answer = self.client.call(plan, request).await;
         claim_in(answer.map_err(release_error)?.body.claim, "release")
     }

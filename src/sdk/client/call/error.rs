@@ -27,10 +27,10 @@ pub enum Error {
         message: String,
     },
     /// The connection broke or the deadline passed after a write was sent. The write may already be
-    /// applied, may be applied later, or may never be applied. Read the state before you retry, or
+    /// applied, may be applied later, or may never be applied. Compare the key's revision, or
     /// write through [`Session::kv`](crate::Session::kv), which applies a write only once even if
     /// it is retried.
-    #[error("it is not known whether the write was done, check before repeating it: {message}")]
+    #[error("it is not known whether the write was done, and it may still take effect: {message}")]
     Unknown {
         /// The last failure.
         message: String,

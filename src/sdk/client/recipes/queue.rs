@@ -6,9 +6,8 @@
 //! client leaves the old call open too, because cancelling the old call would make that member
 //! withdraw the claim.
 //!
-//! **Only the newest call's answer counts.** Each call has a number, and the cluster stores the
-//! highest number that it has seen for the claim. Cancelling a call withdraws the claim only if the
-//! call has that highest number.
+//! **Only the newest call's answer counts**, because of members before feature level 5. They store
+//! a claim's highest attempt number, and withdraw the claim if that attempt is cancelled.
 //!
 //! Suppose that an older call reports the grant while the newest call is still open. If the client
 //! accepted that answer, it would cancel the newest call, and so withdraw the claim that was just

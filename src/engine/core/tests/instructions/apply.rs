@@ -58,6 +58,7 @@ fn claim(session: u64) -> Command {
         mode: Mode::Exclusive,
         value: "".into(),
         attempt: 1,
+        call: 0,
         only_if_free: false,
     })
 }

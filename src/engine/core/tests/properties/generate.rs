@@ -111,7 +111,7 @@ fn txn() -> impl Strategy<Value = Command> {
 fn claim() -> impl Strategy<Value = Command> {
     (name(), session(), suffix(), mode(), value(), number(3), any::<bool>()).prop_map(
         |(name, session, suffix, mode, value, attempt, only_if_free)| {
-            Command::Claim(Claim { name, session, suffix, mode, value, attempt, only_if_free })
+            Command::Claim(Claim { name, session, suffix, mode, value, attempt, call: 0, only_if_free })
         },
     )
 }

@@ -3,8 +3,8 @@
 //! the same log as members that run an older release.
 //!
 //! The expected results come from these commits: 628441e for `released.hashes`, 72fe5b4 for
-//! `released-2.hashes`, and c3e6907 for `released-3.hashes`. Never change those files, or the
-//! strategies that generate the logs.
+//! `released-2.hashes`, c3e6907 for `released-3.hashes`, and 3c850d25 for `released-4.hashes`.
+//! Never change those files, or the strategies that generate the logs.
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
@@ -71,7 +71,7 @@ fn refused() -> impl Strategy<Value = Command> {
         1 => many,
         4 => (names, session(), mode, any::<bool>()).prop_map(|(name, session, mode, only_if_free)| {
             let (suffix, value) = (Bytes::new(), Bytes::new());
-            Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, only_if_free })
+            Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, call: 0, only_if_free })
         }),
         2 => (session(), ttl_ms).prop_map(|(id, ttl_ms)| open(id, ttl_ms)),
         1 => (keys(), session()).prop_map(|(key, session)| txn(vec![put(key, text("v"), Some(session), false)])),
@@ -139,6 +139,12 @@ fn logs_of_level_3() -> Vec<Vec<Entry>> {
     let (mut runner, any) = (TestRunner::deterministic(), level_3::entries());
     let random = (0..LOGS).map(|_| any.new_tree(&mut runner).unwrap().current());
     up_to_level(3, random.chain([level_3::at_the_limits()]).collect())
+}
+
+fn logs_of_level_4() -> Vec<Vec<Entry>> {
+    let raise = Entry { requests: vec![Command::SetInstance { instance: 7 }.into()], ..Entry::default() };
+    let earlier = [logs_of_level_2(), logs_of_level_3()].into_iter().flatten().step_by(2);
+    earlier.map(|log| [vec![raise.clone()], log].concat()).collect()
 }
 
 fn up_to_level(highest: u32, mut logs: Vec<Vec<Entry>>) -> Vec<Vec<Entry>> {
@@ -262,6 +268,11 @@ fn logs_of_level_2_match_their_released_results() {
 #[test]
 fn logs_of_level_3_match_their_released_results() {
     assert_same(include_str!("released-3.hashes"), &lines(&logs_of_level_3()));
+}
+
+#[test]
+fn logs_of_level_4_match_their_released_results() {
+    assert_same(include_str!("released-4.hashes"), &lines(&logs_of_level_4()));
 }
 
 fn assert_same(expected: &str, actual: &str) {

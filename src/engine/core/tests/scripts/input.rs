@@ -4,6 +4,7 @@ use std::error::Error;
 
 use bytes::Bytes;
 use ringfence_core::access::{Access, AccessChange, Allowed, Rights, Role, Rule, User};
+use ringfence_core::calls::{Call, CallClaims};
 use ringfence_core::query::{
     Changes, ClaimByKey, Filter, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Sort,
     Stats,
@@ -163,6 +164,8 @@ fn command(name: &str, args: &mut Words<'_>) -> Parsed<Command> {
         "claim" => Command::Claim(claim(args, false)?),
         "try" => Command::Claim(claim(args, true)?),
         "release" => release(args)?,
+        "withdraw" => Command::Withdraw(call_claims(args)?),
+        "requeue" => Command::Requeue(call_claims(args)?),
         "force-release" => Command::ForceRelease {
             name: bytes(word(args)?),
             token: number(args)?,
@@ -225,7 +228,19 @@ fn claim(args: &mut Words<'_>, only_if_free: bool) -> Parsed<Claim> {
         mode: permits.map_or(if shared { Mode::Shared } else { Mode::Exclusive }, Mode::Semaphore),
         value: bytes(args.take_key("value").unwrap_or_default()),
         attempt: key_number(args, "attempt")?.unwrap_or(0),
+        call: key_number(args, "call")?.unwrap_or(0),
         only_if_free,
+    })
+}
+
+/// Parses the claims of a call. The names of a set are joined by `+`.
+fn call_claims(args: &mut Words<'_>) -> Parsed<CallClaims> {
+    let call = Call { id: key_number(args, "call")?.unwrap_or(0), attempt: key_number(args, "attempt")?.unwrap_or(0) };
+    Ok(CallClaims {
+        names: word(args)?.split('+').map(bytes).collect(),
+        session: session(args)?,
+        suffix: bytes(""),
+        call,
     })
 }
 

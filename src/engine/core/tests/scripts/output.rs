@@ -79,6 +79,7 @@ fn reply_lines(out: &mut String, command: &Command, reply: &Reply) {
         Reply::SessionClosed { deleted } => line(out, &format!("closed, and {deleted} keys deleted")),
         Reply::Claimed(view) => line(out, &claim(view)),
         Reply::Released(view) => line(out, &format!("released {}", claim(view))),
+        Reply::Done => line(out, "done"),
         Reply::PermitsSet => line(out, "permits set"),
         Reply::Proclaimed => line(out, "proclaimed"),
         Reply::RevisionAdvanced { revision } => line(out, &format!("the revision is {revision}")),

@@ -54,6 +54,7 @@ fn record_line(record: &Record) -> String {
         Record::Permits(permits) => {
             format!("permits: {} of {}, with {} owners", permits.permits, text(&permits.name), permits.owners)
         }
+        Record::Calls(calls) => format!("calls: {calls:?}"),
         Record::Claim(claim) => format!(
             "claim: {}, token {}, session {}, suffix {}, {:?}, attempt {}, granted at {}",
             text(&claim.name),
