@@ -35,7 +35,12 @@ impl Expected {
     /// The scenario that triggers the mistake. `None` if a profile triggers it.
     #[must_use]
     pub fn scenario(&self) -> Option<&'static str> {
-        (self.bug == Bug::CalledFounderFounds).then_some("lone-founder")
+        match self.bug {
+            Bug::CalledFounderFounds => Some("lone-founder"),
+            Bug::ReplacedDiskVotes => Some("former-disk"),
+            Bug::EachRestoreFounds => Some("restore-everywhere"),
+            _ => None,
+        }
     }
 }
 
@@ -148,6 +153,8 @@ pub const EXPECTED: &[Expected] = expected! {
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has contacted it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
+    ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
+    EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";
     RedisEndNotCompared, Redis, true, ["redis_linearizable"], "A Redis command's transaction doesn't compare the expiry times of its keys.";
     RedisTokenKept, Redis, false, ["redis_tokens"], "A `SET` with another value keeps the key's creation revision, which is its token.";

@@ -18,11 +18,13 @@ use crate::{
 
 mod change_left_behind;
 mod dead_endpoints;
+mod former_disk;
 mod leader_cut_off;
 mod lone_founder;
 mod quorum_of_both;
 mod replication_goes_on;
 mod restore;
+mod restore_everywhere;
 mod second_cluster;
 mod steps;
 
@@ -91,6 +93,18 @@ pub const ALL: &[Scenario] = &[
         about: "a restored cluster starts while an old member and old holders live",
         plan: three_servers,
         script: |world| Box::pin(restore::script(world)),
+    },
+    Scenario {
+        name: "restore-everywhere",
+        about: "a backup is restored on every member; they start together, in turn, or cut off from each other",
+        plan: three_servers,
+        script: |world| Box::pin(restore_everywhere::script(world)),
+    },
+    Scenario {
+        name: "former-disk",
+        about: "a replaced disk returns beside a member that has missed a lock, and the two elect no leader",
+        plan: three_servers,
+        script: |world| Box::pin(former_disk::script(world)),
     },
 ];
 

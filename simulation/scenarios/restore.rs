@@ -8,10 +8,9 @@
 use std::time::Duration;
 
 use ringfence_client::{Error, LockGuard};
-use ringfence_core::State;
 use tokio::time::{sleep, timeout};
 
-use super::steps::{ABOVE, DEADLINE, add_voter, agreed, said, same_state};
+use super::steps::{ABOVE, DEADLINE, add_voter, agreed, backup, said, same_state};
 use crate::world::{Setup, World, client};
 
 const EARLY_HOLDER: u32 = 1;
@@ -24,14 +23,15 @@ pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
     world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
     let _early = world.on_client(EARLY_HOLDER, hold(all.clone(), "early", LONG_TTL)).await?;
-    let state = world.on_client(ABOVE, restored_state(all.clone())).await?;
+    let file = world.on_client(ABOVE, backup(all.clone())).await?;
     let late = world.on_client(LATE_HOLDER, hold(all.clone(), "late", SHORT_TTL)).await?;
     let old_token = late.token();
 
     // The seed picks the survivor, so that some seeds pick the leader.
     let [first, second, survivor] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);
     world.lose_disk(second);
-    world.restore(first, state).await;
+    world.restore(first, &file, JUMP, &[first])?;
+    world.boot(first);
     let lost = world.spawn_on_client(LATE_HOLDER, async move { timeout(SHORT_TTL, late.lost()).await.is_ok() });
     sleep(Duration::from_secs(1)).await;
     let old_entries = || world.recorder().read(|history| history.entries.len());
@@ -65,17 +65,6 @@ pub(super) async fn script(world: World) -> Result<(), String> {
 
 async fn hold(servers: Vec<u64>, name: &'static str, ttl: Duration) -> Result<LockGuard, String> {
     client(&servers, DEADLINE)?.lock(name).ttl(ttl).acquire().await.map_err(said)
-}
-
-/// Takes a backup, and returns the initial state of a cluster that is restored from it.
-async fn restored_state(servers: Vec<u64>) -> Result<State, String> {
-    let client = client(&servers, DEADLINE)?;
-    let (mut backup, mut file) = (client.cluster().backup().await.map_err(said)?, Vec::new());
-    while let Some(part) = backup.next().await.map_err(said)? {
-        file.extend_from_slice(&part);
-    }
-    let (_, saved) = ringfence_codec::backup::read(file.as_slice()).map_err(|error| error.to_string())?;
-    saved.restored_from_backup(JUMP).map_err(|error| error.to_string())
 }
 
 /// Starts a server with an empty disk, and makes it a voter of the restored cluster.

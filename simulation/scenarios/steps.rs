@@ -23,6 +23,16 @@ pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<()
     world.on_client(ABOVE, add).await
 }
 
+/// Takes a backup, and returns its file.
+pub(super) async fn backup(servers: Vec<u64>) -> Result<Vec<u8>, String> {
+    let client = client(&servers, DEADLINE)?;
+    let (mut backup, mut file) = (client.cluster().backup().await.map_err(said)?, Vec::new());
+    while let Some(part) = backup.next().await.map_err(said)? {
+        file.extend_from_slice(&part);
+    }
+    Ok(file)
+}
+
 /// Waits until a condition of the world holds.
 pub(super) async fn until_true(what: &str, holds: impl Fn() -> bool) -> Result<(), String> {
     until(what, || std::future::ready(holds().then_some(()).ok_or_else(|| "not yet".to_owned()))).await

@@ -452,6 +452,15 @@ faults! {
         /// The time until the operator empties the server's disk, which ends the second cluster.
         ms: Ms,
     }
+    /// A server is readmitted with an empty disk, and a follower goes down. Then the leader loses
+    /// power, the follower returns, and the server starts on its former disk.
+    FormerDisk = "former-disk" in Mishaps {
+        whom: Whom,
+        /// The time for which the follower misses writes.
+        down_ms: Ms,
+        /// The time until the leader returns, and the operator empties the former disk.
+        ms: Ms,
+    }
     /// The operator copies a server's disk, and later starts the server from that copy. The
     /// guarantees don't cover this.
     RolledBack = "rolled-back" in Mishaps {

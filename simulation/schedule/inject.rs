@@ -222,6 +222,7 @@ impl<T: Target> Injection<T> {
         | Fault::OnlySnapshots { whom, .. }
         | Fault::OnlyLog { whom, .. }
         | Fault::Twin { whom, .. }
+        | Fault::FormerDisk { whom, .. }
         | Fault::RolledBack { whom, .. }
         | Fault::Misapplied { whom }
         | Fault::Remove { whom }

@@ -10,8 +10,8 @@ fn loses_disk(fault: &Fault) -> bool {
 }
 
 impl Schedule {
-    /// Adds the mishaps that the guarantees cover: a disk that loses its log or its snapshots, and
-    /// a second cluster.
+    /// Adds the mishaps that the guarantees cover: a disk that loses its log or its snapshots, a
+    /// replaced disk that returns, and a second cluster.
     pub(super) fn mishaps(&self, faults: &mut Vec<(When, Fault)>) {
         let mut chance = Chance::new(self.seed, "mishaps");
         let is_stressed = self.profile.stresses(Family::Mishaps);
@@ -31,9 +31,10 @@ impl Schedule {
                 return;
             }
             let (whom, down_ms) = (self.any_server(&mut chance), Ms(chance.log_uniform(50, 3_000)));
-            let fault = match chance.between(0, 2) {
+            let fault = match chance.between(0, 3) {
                 0 => Fault::OnlySnapshots { whom, down_ms },
                 1 => Fault::OnlyLog { whom, down_ms },
+                2 => Fault::FormerDisk { whom, down_ms, ms: Ms(chance.log_uniform(1_000, 4_000)) },
                 _ => Fault::Twin { whom, ms: Ms(chance.log_uniform(1_000, 8_000)) },
             };
             faults.push((When::At(at), fault));

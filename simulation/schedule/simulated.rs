@@ -71,6 +71,30 @@ impl SimulatedTarget {
         operator.replace_lost(id).await;
     }
 
+    /// Injects [`Fault::FormerDisk`], as far as the fault phase lasts.
+    async fn former_disk(injection: &Injection<Self>, id: Server, (down, stays): (Ms, Ms)) {
+        let world = &injection.target.world;
+        let goes_on = || !injection.over() && !world.is_retired(id);
+        let former = world.take_disk(id);
+        injection.boot(id).await;
+        while goes_on() && !world.takes_part(id) {
+            injection.sleep(Ms(50)).await;
+        }
+        let follower = world.servers().into_iter().find(|other| *other != id && Some(*other) != world.leader());
+        let Some(follower) = follower.filter(|_| goes_on()) else { return };
+        world.kill(follower, Kept::All);
+        injection.sleep(down).await;
+        injection.boot(follower).await;
+        let Some(leader) = world.leader().filter(|_| goes_on()) else { return };
+        world.kill(leader, Kept::Nothing);
+        world.return_disk(id, &former, Setup::FormerDisk);
+        injection.boot(id).await;
+        injection.sleep(stays).await;
+        world.reset(id);
+        injection.boot(id).await;
+        injection.boot(leader).await;
+    }
+
     /// Injects a fault of the family [`Family::Mishaps`]. The operator then repairs the damage.
     async fn mishap(injection: &Injection<Self>, fault: Fault, id: Server, record: Record) {
         let Self { world, operator } = &*injection.target;
@@ -94,6 +118,12 @@ impl SimulatedTarget {
                 }
                 world.reset(id);
                 injection.boot(id).await;
+                operator.await_return(id).await;
+            }
+            Fault::FormerDisk { down_ms, ms, .. } if world.takes_part(id) && operator.may_lose(id) => {
+                record.effective(true);
+                operator.expect_return();
+                Self::former_disk(injection, id, (down_ms, ms)).await;
                 operator.await_return(id).await;
             }
             Fault::RolledBack { back_ms, .. } => {

@@ -1,13 +1,17 @@
-//! Faults that damage or roll back a disk, start a second cluster, or make a server apply an entry
-//! wrongly.
+//! Faults that damage, swap, restore or roll back a disk, start a second cluster, or make a server
+//! apply an entry wrongly.
 
 use std::time::Duration;
 
-use ringfence_core::{Caller, Command, Entry, Op, Put, Request, State, Txn, access::InForce, levels::LEVEL_INSTANCE};
+use ringfence_core::{Caller, Command, Entry, Op, Put, Request, Txn, access::InForce, levels::LEVEL_INSTANCE};
 use ringfence_probes::effects;
-use ringfence_raft::MemoryDisk;
+use ringfence_raft::{
+    MemoryDisk,
+    restored::{self, FirstDisk},
+};
+use ringfence_server::config::Settings;
 
-use super::{Kept, Setup, World, state::ServerMachine};
+use super::{Kept, Setup, World, addresses::member, setup::RESTORED, state::ServerMachine};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -63,24 +67,46 @@ impl World {
         false
     }
 
-    /// Empties a server's disk, and makes the server bootstrap a cluster that has another name and
-    /// starts with this state.
+    /// Ends a server's process, and restores a backup onto a new disk, as `ringfenced restore`
+    /// does. The new cluster has another name, and these members.
     ///
-    /// Unlike `ringfenced restore`, this method writes no files. It puts the state straight into
-    /// the replica while the new server is still waiting for a leader. So the state reaches the
-    /// disk only with the first snapshot.
-    pub async fn restore(&self, id: u64, state: State) {
+    /// # Errors
+    /// The backup or the revision jump is invalid.
+    pub fn restore(&self, id: u64, backup: &[u8], jump: u64, members: &[u64]) -> Result<(), String> {
         self.recorder().break_assumptions();
         self.lose_disk(id);
         self.reconfigure(id, Setup::Restored { joins: false });
-        self.boot(id);
-        loop {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-            let replica = self.inner().servers.get(&id).and_then(|server| server.replica.clone());
-            if let Some(replica) = replica {
-                return replica.install(0, state);
-            }
+        let (header, saved) = ringfence_codec::backup::read(backup).map_err(|error| error.to_string())?;
+        let origin = restored::origin("backup", &header, &saved);
+        let mut state = saved.restored_from_backup(jump).map_err(|error| error.to_string())?;
+        let raise = Command::RaiseLevel { level: self.newest_level() };
+        state.apply(&Entry { requests: vec![raise.into()], ..Entry::default() });
+        drop(effects::take());
+        let others: Vec<_> = members.iter().filter(|other| **other != id).map(|other| member(*other)).collect();
+        let cluster = Settings::cluster_id_of(RESTORED);
+        let contents = FirstDisk { cluster, member: &member(id), others: &others, origin, state: &state };
+        contents.write_simulated(&self.disk(id).ok_or("there is no such server")?).map_err(|error| error.to_string())
+    }
+
+    /// Cuts a server's power, and returns its disk. The server gets an empty one.
+    #[must_use]
+    pub fn take_disk(&self, id: u64) -> MemoryDisk {
+        let disk = self.disk(id).unwrap_or_default();
+        self.lose_disk(id);
+        disk
+    }
+
+    /// Cuts a server's power, and gives it a disk that [`World::take_disk`] has returned.
+    pub fn return_disk(&self, id: u64, taken: &MemoryDisk, setup: Setup) {
+        self.lose_disk(id);
+        self.reconfigure(id, setup);
+        if let Some(disk) = self.disk(id) {
+            disk.roll_back_to(taken);
         }
+    }
+
+    pub(super) fn is_on_former_disk(&self, id: u64) -> bool {
+        self.inner().servers.get(&id).is_some_and(|server| server.setup == Setup::FormerDisk)
     }
 
     /// Ends a server's process, and deletes some of the server's files. The server is then allowed

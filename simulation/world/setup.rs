@@ -16,6 +16,8 @@ pub enum Setup {
     /// The server belongs to the world's cluster.
     #[default]
     Member,
+    /// The server runs on a disk that was replaced. The members reach it, but clients don't.
+    FormerDisk,
     /// The server is the only founder of a second cluster with the same name. No member or client
     /// can reach it.
     HiddenTwin,
@@ -27,8 +29,7 @@ pub enum Setup {
     },
     /// The server belongs to a cluster of another name, which was restored from a backup.
     Restored {
-        /// True if the server joins that cluster, and false if the server is that cluster's first
-        /// member.
+        /// True if the server joins that cluster, and false if its own disk was restored.
         joins: bool,
     },
 }
@@ -40,11 +41,11 @@ impl Setup {
         if self == Self::Member {
             return;
         }
-        settings.join = self == Self::Restored { joins: true };
+        settings.join = matches!(self, Self::FormerDisk | Self::Restored { joins: true });
         settings.members = vec![member(id)];
         settings.zookeeper.listen = None;
         settings.redis.listen = None;
-        if matches!(self, Self::HiddenTwin | Self::Twin { serves_clients: false }) {
+        if matches!(self, Self::FormerDisk | Self::HiddenTwin | Self::Twin { serves_clients: false }) {
             settings.client_listen = address(id, UNKNOWN_CLIENT_PORT);
         }
         if self == Self::HiddenTwin {

@@ -19,7 +19,7 @@ const BYTES_MAX: usize = 1 << 20;
 
 fn request(number: u64) -> pb::AppendRequest {
     pb::AppendRequest {
-        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: false, instance: 0 }),
+        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: false, ..pb::Sender::default() }),
         ..pb::AppendRequest::default()
     }
 }

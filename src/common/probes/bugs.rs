@@ -229,6 +229,10 @@ bank! {
     CalledFounderFounds = "called-founder-founds",
     /// Members don't compare their state hashes.
     HashesNotCompared = "hashes-not-compared",
+    /// A member's former disk votes again, although another disk has replaced it.
+    ReplacedDiskVotes = "replaced-disk-votes",
+    /// Each restored member serves as a cluster of its own, without asking the other members.
+    EachRestoreFounds = "each-restore-founds",
     /// A Redis command reads the state's clock without waiting for a new entry to bring that clock
     /// up to date.
     RedisOldClock = "redis-old-clock",

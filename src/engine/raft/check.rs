@@ -16,7 +16,7 @@ use ringfence_proto::storage as pb;
 use super::{
     StartError,
     disk::{
-        self, directory,
+        self, directory, misplaced,
         verdict::{self, Contents, Verdict},
     },
     engine::{Flaw, Mark, disk::DiskEngine},
@@ -172,12 +172,18 @@ pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, Check
         Err(error) => Verdict::Refused(in_original(error, copies, directory)),
     };
     report.unused = verdict == Verdict::Empty;
+    if report.unused {
+        expect_in_place(directory)?;
+    }
     if let Verdict::Refused(Flaw { file, what }) = verdict {
         report.refused = true;
         report.damage.push(Damage { file, what, next: REPLACE });
     }
     if report.quarantined {
-        let what = "its member is quarantined, because its state differs from the majority's".to_owned();
+        let what = match &log {
+            Ok((_, Some(identity), _)) if !identity.quarantine_reason.is_empty() => identity.quarantine_reason.clone(),
+            _ => "its member is quarantined, because its state differs from the majority's".to_owned(),
+        };
         report.damage.push(Damage { file: directory.to_owned(), what, next: QUARANTINE });
     }
     for Flaw { file, what } in unreadable {
@@ -193,12 +199,23 @@ fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
     let not_data = |what: &str| CheckError::NotData { path: directory.to_owned(), what: what.to_owned() };
     match directory::contents(directory) {
         Ok((own, None)) if own.is_empty() => Err(not_data("it is empty")),
-        Ok((own, _)) if own.is_empty() => Err(not_data("no server has ever started in it")),
+        Ok((own, _)) if own.is_empty() => {
+            expect_in_place(directory).and(Err(not_data("no server has ever started in it")))
+        }
         Ok((own, _)) => Ok(own),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(not_data("it isn't there")),
         Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(not_data("it is not a directory")),
         Err(error) => Err(CheckError::of(directory, error)),
     }
+}
+
+/// Checks that no member's files lie below or above a directory that holds no data itself.
+fn expect_in_place(directory: &Path) -> Result<(), CheckError> {
+    let Some(found) = misplaced::member_data(directory) else { return Ok(()) };
+    Err(CheckError::NotData {
+        path: directory.to_owned(),
+        what: format!("a member's files are in {}", found.display()),
+    })
 }
 
 /// Converts an error about the log's temporary copy into a `Flaw` that names the original file

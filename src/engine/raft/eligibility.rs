@@ -35,9 +35,9 @@ struct Inner {
     stall: Stall,
     quorum: Quorum,
     heard: LeaderContact,
-    /// Held while enabling or disabling raft's elections, so that an outdated decision can't
-    /// overwrite a newer one.
-    updating: Mutex<()>,
+    /// Whether elections wait for [`Eligibility::allow_elections`]. The lock is held while enabling
+    /// or disabling raft's elections, so that an outdated decision can't overwrite a newer one.
+    postponed: Mutex<bool>,
     /// The term in which this node began to give up leadership. The node does that at most once per
     /// term.
     given_up: Mutex<Option<u64>>,
@@ -51,8 +51,8 @@ impl Eligibility {
         quorum: Quorum,
         heard: LeaderContact,
     ) -> Self {
-        let (updating, given_up) = (Mutex::default(), Mutex::default());
-        let inner = Inner { administrator, free_space, stall, quorum, heard, updating, given_up };
+        let (postponed, given_up) = (Mutex::new(!administrator.raft.config().enable_elect), Mutex::default());
+        let inner = Inner { administrator, free_space, stall, quorum, heard, postponed, given_up };
         Self { inner: Arc::new(inner) }
     }
 
@@ -86,8 +86,14 @@ impl Eligibility {
     /// Enables or disables raft's elections on this node. Call this method whenever eligibility
     /// changes.
     pub fn review(&self) {
-        let _updating = self.inner.updating.lock();
-        self.raft().runtime_config().elect(self.may_stand());
+        let postponed = self.inner.postponed.lock();
+        self.raft().runtime_config().elect(!*postponed && self.may_stand());
+    }
+
+    /// Lets a node stand for election that started with elections turned off.
+    pub fn allow_elections(&self) {
+        *self.inner.postponed.lock() = false;
+        self.review();
     }
 
     /// Waits until a full or stalled disk keeps this node from applying entries. Cancel safe.

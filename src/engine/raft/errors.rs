@@ -73,6 +73,29 @@ pub enum StartError {
         /// The newest format that this version reads.
         newest: u32,
     },
+    /// The data directory is unused, and a member's files lie below or above it.
+    #[error(
+        "{path} holds no data, but {found} holds a member's files; correct data_dir, or move the files so that log and \
+         snapshots are directly in {path}. To start empty, move them elsewhere", path = .path.display(), found = .found.display()
+    )]
+    Misplaced {
+        /// The directory.
+        path: PathBuf,
+        /// The place of the files.
+        found: PathBuf,
+    },
+    /// A founder's data directory is unused, but holds an unknown file.
+    #[error(
+        "{path} holds no member's data, but is not empty: it has {found}, and only an empty directory founds a cluster; \
+         correct data_dir, or move that file elsewhere. To use a backup or a snapshot from etcd, run `ringfenced restore`",
+        path = .path.display(), found = .found.display()
+    )]
+    NotEmpty {
+        /// The directory.
+        path: PathBuf,
+        /// The file.
+        found: PathBuf,
+    },
     /// A restore was interrupted.
     #[error("a restore into {path} was cut off; empty the directory, and restore the backup again", path = .path.display())]
     HalfRestored {

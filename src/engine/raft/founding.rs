@@ -88,10 +88,11 @@ fn next(own: Stage, was_contacted: bool, others: &BTreeMap<u64, Option<Stage>>) 
     match own {
         Stage::Founding if is(Stage::TakesPart) => Next::TakePart,
         Stage::Blank if was_contacted || is(Stage::TakesPart) || is(Stage::Quarantined) => Next::AwaitReadmission,
-        Stage::Quarantined => Next::AwaitReadmission,
+        Stage::Blank if is(Stage::Restored) => Next::AwaitReadmission,
+        Stage::Quarantined | Stage::Restored => Next::AwaitReadmission,
         _ if !silent.is_empty() => Next::Ask(silent),
         Stage::Blank => Next::Found,
-        Stage::Founding if is(Stage::Blank) => Next::AwaitFounders,
+        Stage::Founding if is(Stage::Blank) || is(Stage::Restored) => Next::AwaitFounders,
         Stage::Founding | Stage::TakesPart => Next::TakePart,
     }
 }
@@ -104,7 +105,7 @@ impl Founder {
             Runtime::sleep(self.listens).await;
         }
         let mut round = 0;
-        while self.participation.is_arriving() && !self.stopping.is_stopping() {
+        while self.participation.is_new() && !self.stopping.is_stopping() {
             let others = self.ask_others().await;
             round += 1;
             let pause = match next(self.participation.stage(), self.participation.contacted_by().is_some(), &others) {
@@ -147,7 +148,7 @@ impl Founder {
         let others = others.filter(|_| !ringfence_probes::plant!(BlankFounds));
         let asked = others.map(|(id, addresses)| async move {
             let forwarder = Forwarder { pool: &self.pool, to: *id, address: &addresses.peer, deadline: self.patience };
-            (*id, forwarder.stage_and_start().await.map(|(stage, _)| stage))
+            (*id, forwarder.ask_status().await.ok().map(|status| Stage::of_message(status.stage)))
         });
         join_all(asked).await.into_iter().collect()
     }

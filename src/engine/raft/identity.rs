@@ -1,5 +1,5 @@
 //! The data directory's identity record. The record changes when the member founds a cluster,
-//! reaches a new feature level, learns the instance id or is quarantined.
+//! reaches a new feature level, learns the instance id, hears of a replaced disk or is quarantined.
 
 use std::{
     io,
@@ -14,15 +14,35 @@ use tokio::sync::Mutex;
 
 use super::log_store::LogStore;
 
+/// Draws an id, which is never 0.
+pub fn random_id() -> u64 {
+    rand::random_range(1..=u64::MAX)
+}
+
 /// The stored instance id, readable without locking. Clones share the value.
 #[derive(Clone, Default)]
-pub struct InstanceId(Arc<AtomicU64>);
+pub struct InstanceId {
+    instance: Arc<AtomicU64>,
+    founding: Arc<AtomicU64>,
+}
 
 impl InstanceId {
     /// Returns the instance id; 0 until this member has applied the entry that sets the id, and has
     /// stored the id.
     pub fn get(&self) -> u64 {
-        self.0.load(Ordering::Acquire)
+        self.instance.load(Ordering::Acquire)
+    }
+
+    /// Returns the id that a restored cluster has from its founding on, and so before its instance
+    /// id; 0 unless this member takes part in such a cluster.
+    pub fn founding(&self) -> u64 {
+        self.founding.load(Ordering::Acquire)
+    }
+
+    fn publish(&self, identity: &Identity) {
+        let origin = identity.origin.as_ref().filter(|_| identity.takes_part);
+        self.founding.store(origin.map_or(0, |origin| origin.founding), Ordering::Release);
+        self.instance.store(identity.instance, Ordering::Release);
     }
 }
 
@@ -38,7 +58,8 @@ pub struct StoredIdentity {
 
 impl StoredIdentity {
     pub fn new(identity: Identity, log: LogStore) -> Self {
-        let instance = InstanceId(Arc::new(identity.instance.into()));
+        let instance = InstanceId::default();
+        instance.publish(&identity);
         Self { newest: Arc::new(Mutex::new(identity)), instance, log }
     }
 
@@ -47,7 +68,7 @@ impl StoredIdentity {
     }
 
     pub async fn get(&self) -> Identity {
-        *self.newest.lock().await
+        self.newest.lock().await.clone()
     }
 
     /// Changes the identity. Durable when this returns.
@@ -57,8 +78,8 @@ impl StoredIdentity {
     pub async fn change(&self, change: impl FnOnce(&mut Identity)) -> io::Result<()> {
         let mut identity = self.newest.lock().await;
         change(&mut identity);
-        self.log.save_identity(*identity).await?;
-        self.instance.0.store(identity.instance, Ordering::Release);
+        self.log.save_identity(identity.clone()).await?;
+        self.instance.publish(&identity);
         Ok(())
     }
 }

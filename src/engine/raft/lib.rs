@@ -40,8 +40,10 @@ mod quorum;
 #[cfg(madsim)]
 pub mod read_log;
 mod readmission;
+mod replaced;
 #[cfg(not(madsim))]
 pub mod restore;
+pub mod restored;
 mod runtime;
 mod settings;
 mod snapshots;

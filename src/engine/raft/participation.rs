@@ -5,7 +5,7 @@
 //! entries that it acknowledged, and could help to elect a leader that lacks committed entries. So
 //! the member refuses all Raft messages until taking part is known to be safe: either the cluster
 //! is new (see [`crate::founding`]), or the leader has readmitted the member (see
-//! [`crate::readmission`]).
+//! [`crate::readmission`]). A [restored](crate::restored) member waits likewise.
 
 use std::{
     io,
@@ -18,10 +18,17 @@ use std::{
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
-use ringfence_proto::{peer as pb, storage::Identity};
+use ringfence_proto::{
+    peer as pb,
+    storage::{Identity, Origin},
+};
 use tonic::Status;
 
-use super::{disk::Disk, identity::StoredIdentity, runtime::Runtime};
+use super::{
+    disk::Disk,
+    identity::{StoredIdentity, random_id},
+    runtime::Runtime,
+};
 
 /// The polling interval of a caller that waits for the member to take part.
 const POLL_EVERY: Duration = Duration::from_millis(10);
@@ -37,14 +44,17 @@ pub enum Stage {
     /// The member has written the new cluster's first entry, and waits until all other founders
     /// have written it too.
     Founding,
-    /// The member's state differs from the majority's; see [`crate::comparison`]. The member never
+    /// The member's state [differs](crate::comparison) from the majority's, its disk was
+    /// [replaced](crate::replaced), or its restored cluster was the second one. The member never
     /// takes part again until its data directory is replaced.
     Quarantined,
+    /// A restore wrote the member's disk, and the member has yet to found or join the new cluster.
+    Restored,
 }
 
 impl Stage {
     fn from_u8(number: u8) -> Self {
-        [Self::TakesPart, Self::Blank, Self::Founding, Self::Quarantined][usize::from(number)]
+        [Self::TakesPart, Self::Blank, Self::Founding, Self::Quarantined, Self::Restored][usize::from(number)]
     }
 
     /// Converts the stage for a message to another member.
@@ -54,16 +64,18 @@ impl Stage {
             Self::Blank => pb::Stage::Blank,
             Self::Founding => pb::Stage::Founding,
             Self::Quarantined => pb::Stage::Quarantined,
+            Self::Restored => pb::Stage::Restored,
         }
     }
 
     /// Reads another member's stage from its status. An unknown stage, which a newer version may
     /// send, counts as not taking part.
-    pub fn of_message(response: &pb::StatusResponse) -> Self {
-        match pb::Stage::try_from(response.stage) {
+    pub fn of_message(stage: i32) -> Self {
+        match pb::Stage::try_from(stage) {
             Ok(pb::Stage::TakesPart) => Self::TakesPart,
             Ok(pb::Stage::Founding) => Self::Founding,
             Ok(pb::Stage::Quarantined) => Self::Quarantined,
+            Ok(pb::Stage::Restored) => Self::Restored,
             Ok(pb::Stage::Blank) | Err(_) => Self::Blank,
         }
     }
@@ -90,6 +102,11 @@ struct Inner {
     /// The time of the quarantine, in milliseconds since 1970, if the member was quarantined before
     /// this process started. Otherwise 0.
     quarantined_wall_ms: u64,
+    /// The reason for the quarantine, unless it is a state that differs.
+    quarantine_reason: Mutex<Option<String>>,
+    origin: Mutex<Option<Origin>>,
+    /// See [`Participation::entering`].
+    entering: tokio::sync::Mutex<()>,
     identity: StoredIdentity,
 }
 
@@ -101,21 +118,30 @@ impl Participation {
     /// Any I/O error from the disk.
     pub async fn open(disk: &Disk, joins: bool) -> io::Result<Self> {
         let is_empty = disk.log.is_empty() && disk.snapshots.current().is_none();
-        let identity = disk.identity.get().await;
+        let mut identity = disk.identity.get().await;
         let stage = match identity {
             Identity { quarantined_wall_ms: 1.., .. } => Stage::Quarantined,
             Identity { takes_part: true, .. } => Stage::TakesPart,
+            Identity { restored: true, .. } => Stage::Restored,
             Identity { founding: true, .. } if !is_empty => Stage::Founding,
             Identity { founding: false, .. } if !is_empty => Stage::TakesPart,
             _ => Stage::Blank,
         };
+        // An interrupted readmission may have left these behind, and this member may found another
+        // cluster now.
+        if stage == Stage::Blank && (identity.origin.take().is_some() || !identity.disks.is_empty()) {
+            disk.identity.change(|identity| (identity.origin, identity.disks) = (None, Vec::new())).await?;
+        }
         let inner = Inner {
             stage: (stage as u8).into(),
-            start: rand::random_range(1..=u64::MAX),
+            start: random_id(),
             joins,
             waits_for: Mutex::default(),
             contacted_by: AtomicU64::default(),
             quarantined_wall_ms: identity.quarantined_wall_ms,
+            quarantine_reason: Some(identity.quarantine_reason).filter(|reason| !reason.is_empty()).into(),
+            origin: identity.origin.into(),
+            entering: tokio::sync::Mutex::default(),
             identity: disk.identity.clone(),
         };
         let participation = Self { inner: Arc::new(inner) };
@@ -135,9 +161,42 @@ impl Participation {
         Stage::from_u8(self.inner.stage.load(Ordering::Acquire))
     }
 
-    /// Whether this member is blank or founding, and so doesn't take part yet.
-    pub fn is_arriving(&self) -> bool {
+    /// Whether this member is blank or founding.
+    pub fn is_new(&self) -> bool {
         matches!(self.stage(), Stage::Blank | Stage::Founding)
+    }
+
+    /// Whether this member doesn't take part yet.
+    fn is_arriving(&self) -> bool {
+        matches!(self.stage(), Stage::Blank | Stage::Founding | Stage::Restored)
+    }
+
+    /// Returns the backup that this member or its cluster comes from.
+    pub fn origin(&self) -> Option<Origin> {
+        self.inner.origin.lock().clone()
+    }
+
+    /// Returns the digest of that backup; 0 if there is none.
+    pub fn backup(&self) -> u64 {
+        self.inner.origin.lock().as_ref().map_or(0, |origin| origin.backup)
+    }
+
+    /// Changes the origin. The change is durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn set_origin(&self, origin: Option<Origin>) -> io::Result<()> {
+        if self.origin() != origin {
+            self.inner.identity.change(|identity| identity.origin.clone_from(&origin)).await?;
+            *self.inner.origin.lock() = origin;
+        }
+        Ok(())
+    }
+
+    /// Returns the lock that a readmission and a restored founder hold, so that this member never
+    /// enters two clusters at once.
+    pub async fn entering(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.inner.entering.lock().await
     }
 
     /// Returns the run id, which changes with every restart and is never 0.
@@ -162,6 +221,20 @@ impl Participation {
         (wall_ms != 0).then(|| SystemTime::UNIX_EPOCH + Duration::from_millis(wall_ms))
     }
 
+    /// Returns the reason for the quarantine, unless it is a state that differs.
+    pub fn quarantine_reason(&self) -> Option<String> {
+        self.inner.quarantine_reason.lock().clone()
+    }
+
+    /// Quarantines the member at once for this reason, and stores that in the background.
+    pub fn quarantine_for(&self, reason: String, since: SystemTime) {
+        *self.inner.quarantine_reason.lock() = Some(reason);
+        self.set(Stage::Quarantined);
+        let participation = self.clone();
+        // A failed write stops the node.
+        Runtime::spawn(async move { drop(participation.quarantine(since).await) });
+    }
+
     /// Makes the member stop taking part, now and after every restart. The change is durable when
     /// this returns.
     ///
@@ -171,14 +244,18 @@ impl Participation {
         self.set(Stage::Quarantined);
         let wall_ms = since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
         let wall_ms = u64::try_from(wall_ms).unwrap_or(u64::MAX).max(1);
-        self.inner.identity.change(|identity| identity.quarantined_wall_ms = wall_ms).await
+        let reason = self.quarantine_reason().unwrap_or_default();
+        let mark =
+            |identity: &mut Identity| (identity.quarantined_wall_ms, identity.quarantine_reason) = (wall_ms, reason);
+        self.inner.identity.change(mark).await
     }
 
     /// Returns a sentence that says what the member waits for; `None` if it takes part.
     pub fn waits_for(&self) -> Option<String> {
         match self.stage() {
             Stage::TakesPart => None,
-            Stage::Quarantined => Some(QUARANTINED.to_owned()),
+            Stage::Quarantined => Some(self.quarantine_reason().unwrap_or_else(|| QUARANTINED.to_owned())),
+            Stage::Restored => Some(self.inner.waits_for.lock().clone().unwrap_or_else(|| RESTORED.to_owned())),
             Stage::Blank | Stage::Founding => {
                 Some(self.inner.waits_for.lock().clone().unwrap_or_else(|| EMPTY_DISK.to_owned()))
             }
@@ -222,7 +299,7 @@ impl Participation {
         }
         // A leader that runs an older version can't readmit members. So a joining member accepts
         // that leader's log without readmission, as older versions did.
-        if self.is_arriving() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
+        if self.is_new() && self.inner.joins && sender.is_some_and(|sender| !sender.readmits) {
             self.set(Stage::TakesPart);
             return Ok(());
         }
@@ -252,6 +329,7 @@ impl Participation {
     /// an earlier run of the member.
     pub fn expect_readmission(&self, sent: &pb::SnapshotStart) -> Result<bool, Status> {
         if self.is_arriving() && sent.readmits == self.inner.start {
+            sent.sender.inspect(|sender| self.note_contact(sender.node));
             return Ok(true);
         }
         self.expect_takes_part(sent.sender.as_ref()).map(|()| false)
@@ -263,6 +341,18 @@ impl Participation {
     /// Any I/O error from the disk.
     pub async fn take_part(&self) -> io::Result<()> {
         self.save(false, true).await?;
+        self.set(Stage::TakesPart);
+        Ok(())
+    }
+
+    /// Makes a restored member take part as its cluster's founder, in one durable write.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn found_restored(&self, origin: Origin) -> io::Result<()> {
+        let origin = Some(origin);
+        self.inner.identity.change(|identity| (identity.origin, identity.takes_part) = (origin.clone(), true)).await?;
+        *self.inner.origin.lock() = origin;
         self.set(Stage::TakesPart);
         Ok(())
     }
@@ -294,6 +384,8 @@ impl Participation {
 
 /// The default reason for not taking part, used until a more specific one is known.
 const EMPTY_DISK: &str = "this member's disk is empty: it takes part once the leader has sent it everything";
+/// The same for a restored member.
+const RESTORED: &str = "this member was restored: it first agrees with the other members on one cluster";
 /// The reason why a quarantined member refuses calls.
 const QUARANTINED: &str = "this member is quarantined, because its state differs from the majority's: stop it, move its data \
     directory away, and start it again";

@@ -14,6 +14,9 @@
 //! barrier. That member refuses, because the candidate's log lacks the barrier.
 //! docs/decisions/lost-disks.md has the whole proof.
 //!
+//! Between the two steps, a majority stores that the member's former disk is
+//! [replaced](crate::replaced).
+//!
 //! The proof holds for any barrier that this leader proposed after the member last started. So when
 //! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
 
@@ -25,12 +28,15 @@ use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_core::Entry;
 #[cfg(madsim)]
 use ringfence_probes::plant;
+use ringfence_proto::{peer::StatusResponse, storage::DiskRecord};
 use ringfence_replica::Stopping;
 
 use super::{
     admin::{Administrator, Instant},
+    codec,
     network::{client::Network, forward::Forwarder},
     participation::Stage,
+    replaced::sharing::Sharing,
     runtime::Runtime,
     snapshots::SnapshotFile,
     types::{Addresses, LogId, Proposal, TypeConfig, Vote},
@@ -64,6 +70,8 @@ pub struct Readmission {
     pub administrator: Administrator,
     /// Sends the snapshots.
     pub network: Network,
+    /// Tells the other members of a new disk.
+    pub sharing: Sharing,
     /// Once a member has acknowledged nothing for this long, the leader asks whether it awaits
     /// readmission.
     pub silence: Duration,
@@ -96,11 +104,12 @@ impl Readmission {
         }
     }
 
-    /// Returns this member's vote if it is the leader.
+    /// Returns this member's vote if it is the leader, and isn't quarantined.
     fn leading_vote(&self) -> Option<Vote> {
         let metrics = self.administrator.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        (metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)
+        let takes_part = self.network.participation.stage() == Stage::TakesPart;
+        (takes_part && metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)
     }
 
     /// Members that haven't acknowledged anything lately.
@@ -113,6 +122,18 @@ impl Readmission {
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 
+    /// Returns the member's status if it awaits readmission: its disk is empty, or was restored
+    /// from the same backup as this cluster.
+    async fn awaiting(&self, id: u64, addresses: &Addresses) -> Option<StatusResponse> {
+        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
+        let status = Forwarder { pool, to: id, address: &addresses.peer, deadline }.ask_status().await.ok()?;
+        match Stage::of_message(status.stage) {
+            Stage::Blank => Some(status),
+            Stage::Restored if status.backup == self.network.participation.backup() => Some(status),
+            _ => None,
+        }
+    }
+
     /// Readmits the member if it awaits readmission and its backoff has passed. Returns the updated
     /// record of failed attempts, if there are any.
     async fn check_member(
@@ -122,9 +143,7 @@ impl Readmission {
         addresses: Addresses,
         failed: Option<Attempts>,
     ) -> Option<Attempts> {
-        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
-        let forwarder = Forwarder { pool, to: id, address: &addresses.peer, deadline };
-        let Some((Stage::Blank, start)) = forwarder.stage_and_start().await else { return failed };
+        let Some(StatusResponse { start, .. }) = self.awaiting(id, &addresses).await else { return failed };
         let mut attempts = failed.filter(|failed| failed.of == (vote, start)).unwrap_or_else(|| {
             tracing::info!(member = id, "the member doesn't take part yet; it is sent a snapshot first");
             Attempts { of: (vote, start), barrier: None, pause: POLL_EVERY, not_before: Instant::now() }
@@ -167,6 +186,10 @@ impl Readmission {
         // Don't send a snapshot with a later leader's entries under this leader's vote.
         let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
         let last = last.ok_or("another member is now the leader")?;
+        // Ask again: the member may have got its former disk back, and committed the barrier.
+        let status = self.awaiting(id, addresses).await.filter(|status| status.start == start);
+        let disk = status.ok_or("the member has restarted, or doesn't answer")?.disk;
+        self.sharing.publish(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
         self.network.readmit(id, addresses, vote, snapshot, start).await?;
         Ok(last.index)
     }

@@ -66,7 +66,11 @@ impl Headers {
     /// Returns the header for an answer at this revision.
     pub fn at(&self, revision: Revision) -> Header {
         let term = self.consensus.leadership().term;
-        Header { cluster: self.cluster, instance: self.replica.instance(), member: self.member, revision, term }
+        let instance = self.replica.instance();
+        // A restored member may yet join a cluster whose revision is lower than its own, and
+        // clients remember the highest revision that they have seen.
+        let revision = if instance == 0 && self.consensus.is_apart() { 0 } else { revision };
+        Header { cluster: self.cluster, instance, member: self.member, revision, term }
     }
 
     /// Answers a query from the applied state, with that same state's header. A watch that starts

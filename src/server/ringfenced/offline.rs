@@ -117,8 +117,8 @@ fn restored_lines(founding: &Founding, restored: &Restored, directory: &Path) ->
         "start this member. Before you add others with `ringfence cluster add` and `promote`, set join = true on all members, \
          this one included"
     } else {
-        "start this member first, then the others with the same cluster name and members, and with empty directories. They \
-         become voters by themselves. Don't restore a second member"
+        "start all members together, with the same cluster name and members. Leave the others' directories empty, or restore \
+         this same backup there. They form one cluster, and become voters by themselves"
     };
     let mut lines = format!(
         "{directory} is the data directory of node {} of the new cluster {:?} ({:016x})\n\

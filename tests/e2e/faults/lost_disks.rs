@@ -169,3 +169,62 @@ async fn an_empty_member_that_reaches_nobody_does_not_suggest_found_without() {
     .await;
     assert!(reported.contains("lost its disk") && !reported.contains("--found-without"), "{reported}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_disk_and_a_member_that_missed_a_write_are_no_majority() {
+    let cluster = TestCluster::start(3).await;
+    until("member 2 to have data", async || cluster.raw(2).get("k").await).await;
+    let data = cluster.node(2).data();
+    let (former, newest) = (data.with_extension("former"), data.with_extension("newest"));
+    cluster.node(2).kill().await.unwrap();
+    std::fs::rename(data, &former).unwrap();
+    cluster.node(2).spawn().unwrap();
+    until("the readmission", async || cluster.raw(2).get("k").await).await;
+    cluster.node(3).kill().await.unwrap();
+    until("a write without member 3", async || cluster.raw(1).put("k", "acknowledged").await).await;
+
+    for id in [1, 2] {
+        cluster.node(id).kill().await.unwrap();
+    }
+    std::fs::rename(data, &newest).unwrap();
+    std::fs::rename(&former, data).unwrap();
+    for id in [2, 3] {
+        cluster.node(id).spawn().unwrap();
+    }
+    until("the former disk to be refused", async || {
+        let waits_for = waits_for(&cluster, 2).await;
+        if waits_for.contains("disk that was replaced") { Ok(()) } else { Err(waits_for) }
+    })
+    .await;
+    assert!(cluster.raw(3).get("k").await.is_err(), "member 3 has no majority");
+
+    cluster.node(2).kill().await.unwrap();
+    std::fs::remove_dir_all(data).unwrap();
+    std::fs::rename(&newest, data).unwrap();
+    cluster.node(2).spawn().unwrap();
+    let found = until("the newest disk to count", async || cluster.raw(3).get("k").await).await;
+    assert_eq!(found.as_deref(), Some("acknowledged"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_may_return_until_another_is_readmitted() {
+    let cluster = TestCluster::of(TestCluster::steady(2)).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    cluster.raw(leader).put("k", "acknowledged").await.unwrap();
+    let node = cluster.node(follower);
+    let unmounted = node.data().with_extension("unmounted");
+    node.kill().await.unwrap();
+    std::fs::rename(node.data(), &unmounted).unwrap();
+    node.spawn().unwrap();
+    until("the leader to begin a readmission, which has no majority", async || {
+        let log = cluster.node(leader).log_tail(1000);
+        if log.contains("it is sent a snapshot first") { Ok(()) } else { Err(log) }
+    })
+    .await;
+    node.kill().await.unwrap();
+    std::fs::remove_dir_all(node.data()).unwrap();
+    std::fs::rename(&unmounted, node.data()).unwrap();
+    node.spawn().unwrap();
+    until("a write", async || cluster.raw(follower).put("later", "v").await).await;
+    assert_eq!(cluster.raw(follower).get("k").await.unwrap().as_deref(), Some("acknowledged"));
+}

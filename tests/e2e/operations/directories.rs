@@ -64,6 +64,32 @@ async fn a_restore_that_was_cut_off_starts_no_server() {
     assert!(refused.status.code() == Some(3) && text(&refused.stderr).contains("cut off"), "{refused:?}");
 }
 
+#[tokio::test]
+async fn misplaced_files_found_no_empty_cluster() {
+    let cluster = TestCluster::start(1).await;
+    cluster.raw(1).put("k", "acknowledged").await.unwrap();
+    cluster.node(1).stop().await.unwrap();
+    let (data, config) = (cluster.node(1).data(), cluster.node(1).config().to_str().unwrap());
+    let (aside, nested, backup) = (data.with_extension("aside"), data.join("data"), data.join("today.backup"));
+    let assert_names = async |arguments: &[&str], found: &Path| {
+        let (code, said) = binaries::run_server(arguments).await;
+        assert!(code == Some(3) && said.contains(found.to_str().unwrap()), "{said}");
+    };
+    fs::rename(data, &aside).unwrap();
+    fs::create_dir(data).unwrap();
+    fs::copy(BACKUP, &backup).unwrap();
+    assert_names(&["--config", config], &backup).await;
+    fs::rename(&aside, &nested).unwrap();
+    assert_names(&["--config", config], &nested).await;
+    assert_names(&["check", data.to_str().unwrap()], &nested).await;
+
+    for entry in fs::read_dir(&nested).unwrap().map(Result::unwrap) {
+        fs::rename(entry.path(), data.join(entry.file_name())).unwrap();
+    }
+    cluster.revive(1).await;
+    assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("acknowledged"));
+}
+
 /// Collects every path below `path` with its owner's user id.
 fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
     for entry in fs::read_dir(path).unwrap() {

@@ -13,6 +13,7 @@ mod monitoring;
 mod released;
 mod rescue;
 mod resizing;
+mod restored_members;
 mod rolling;
 mod startup;
 mod stop;

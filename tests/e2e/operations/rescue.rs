@@ -36,7 +36,7 @@ async fn restored(source: &str, more: &[&str]) -> TestCluster {
     cluster
 }
 
-async fn save_as_etcdctl(cluster: &TestCluster, file: &Path) {
+pub(super) async fn save_as_etcdctl(cluster: &TestCluster, file: &Path) {
     let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
     let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
     let mut bytes = Vec::new();
@@ -114,7 +114,7 @@ async fn a_second_restore_repeats_no_revision_and_all_protocols_take_them() {
     assert!((1_000_174..1_000_200).contains(&exact.raw(1).put("k", "v").await.unwrap().header.unwrap().revision));
 }
 
-async fn voters_are(cluster: &TestCluster, id: u64, expected: &[u64]) {
+pub(super) async fn voters_are(cluster: &TestCluster, id: u64, expected: &[u64]) {
     until("the voters", async || {
         let asked = cluster.raw(id).cluster.members(ClusterMembersRequest::default()).await;
         let members = asked.map_err(|status| status.to_string())?.into_inner().members;

@@ -91,7 +91,9 @@ impl Comparison {
     ) -> Self {
         let since = admission.participation.quarantined_since();
         if let Some(since) = since {
-            admission.alarms.raise(admission.node, quarantine_alarm(admission.node, "the majority", since));
+            let alarm = quarantine_alarm(admission.node, "the majority", since);
+            let message = admission.participation.quarantine_reason().unwrap_or(alarm.message);
+            admission.alarms.raise(admission.node, Alarm { message, ..alarm });
         }
         let inner = Inner {
             administrator,
@@ -130,12 +132,12 @@ impl Comparison {
             // while it enters quarantine.
             let _ = Runtime::spawn(self.clone().compare_at(index)).await;
         }
-        self.inner.has_compared.load(Ordering::Acquire) && !self.inner.differs.load(Ordering::Acquire)
+        self.inner.has_compared.load(Ordering::Acquire) && !self.differs()
     }
 
-    /// Whether this member's state differs from the leader's, or from the state of a majority.
+    /// Whether this member's state differs from the leader's, or the member is quarantined.
     pub fn differs(&self) -> bool {
-        self.inner.differs.load(Ordering::Acquire)
+        self.inner.differs.load(Ordering::Acquire) || self.inner.admission.participation.stage() == Stage::Quarantined
     }
 
     /// Returns the members that have been seen taking part in Raft since this member started.

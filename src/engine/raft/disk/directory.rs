@@ -18,10 +18,10 @@ pub const RESTORING: &str = "restoring";
 pub const LOCK: &str = "lock";
 /// The names of all files and subdirectories that a member creates in the directory. Only older
 /// releases create `log.tail`.
-const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
+pub(super) const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
 /// The names of files and directories that may already exist on a fresh volume. Hidden files are
 /// allowed too.
-const OF_VOLUMES: [&str; 7] = [
+pub(super) const OF_VOLUMES: [&str; 7] = [
     "lost+found",
     "System Volume Information",
     "$RECYCLE.BIN",

@@ -17,7 +17,7 @@ use super::{
     failure::Failure,
     free_space::FreeSpace,
     growth::Growth,
-    identity::StoredIdentity,
+    identity::{StoredIdentity, random_id},
     log_store::{
         LogStore, record,
         scan::{self, Scan},
@@ -30,6 +30,7 @@ use super::{
 };
 
 pub mod directory;
+pub(crate) mod misplaced;
 pub(crate) mod verdict;
 
 use verdict::{Contents, Verdict};
@@ -82,6 +83,10 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
                 return Err(StartError::HalfRestored { path: path.clone() });
             }
             verdict::expect_files(path).map_err(in_log)?;
+            // Refuse before the log is created, so that the operator can move the files into place.
+            if !path.join("log").join("db").exists() {
+                misplaced::expect_none(path, !settings.joins)?;
+            }
             let engine = on_disk.insert(Arc::new(DiskEngine::open(&path.join("log")).map_err(in_log)?));
             let files = RealFiles::open(&path.join("snapshots")).map_err(at)?;
             (engine.clone(), Arc::new(files), Some(lock))
@@ -99,8 +104,10 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let unreadable: Vec<Flaw> = unreadable.collect();
     let covered = snapshots.current().and_then(|(meta, _)| meta.last_log_id).map(|last| last.index);
     let contents = Contents { identity: identity.as_ref(), log: &scan, covered, unreadable: unreadable.first() };
-    if let Verdict::Refused(flaw) = contents.verdict(&path) {
-        return Err(damaged(flaw));
+    match contents.verdict(&path) {
+        Verdict::Refused(flaw) => return Err(damaged(flaw)),
+        Verdict::Empty if lock.is_some() => misplaced::expect_none(&path, !settings.joins)?,
+        Verdict::Empty | Verdict::Whole => {}
     }
     for flaw in unreadable {
         tracing::warn!(%flaw, "a snapshot is damaged; the one before it and the log after that are used");
@@ -142,6 +149,7 @@ fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result
         format: file_format(0),
         cluster: settings.cluster,
         node: settings.id,
+        disk: random_id(),
         ..pb::Identity::default()
     };
     let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());

@@ -146,6 +146,12 @@ impl LogStore {
         self.shared.index.lock().purged.map(|id| id.index)
     }
 
+    /// The id of the last entry, even if it is purged.
+    pub fn end(&self) -> Option<LogId> {
+        let index = self.shared.index.lock();
+        index.last.or(index.purged)
+    }
+
     /// Whether the log has never had an entry appended or a snapshot installed.
     pub fn is_empty(&self) -> bool {
         let index = self.shared.index.lock();

@@ -1,17 +1,18 @@
 //! Refuses messages that come from another cluster or are addressed to another member, before Raft
-//! sees them.
+//! sees them. A message can also show that this member's disk was replaced.
 
 use std::time::Duration;
 
 use ringfence_consensus::AlarmKind;
-use ringfence_proto::peer as pb;
+use ringfence_proto::{peer as pb, storage::DiskRecord};
 use tonic::Status;
 
 use super::foreign_history::ForeignHistory;
 use crate::{
     alarms::{Alarms, alarm},
     identity::InstanceId,
-    participation::Participation,
+    participation::{Participation, Stage},
+    replaced::records::DiskRecords,
 };
 
 /// How long the alarm about a member of another cluster instance stays raised after the last
@@ -27,6 +28,8 @@ pub struct Admission {
     pub node: u64,
     /// The cluster's instance id, as this member has stored it.
     pub instance: InstanceId,
+    /// Says which disks were replaced.
+    pub disks: DiskRecords,
     /// Notified when a sender proves that the cluster already exists.
     pub participation: Participation,
     /// Used to raise an alarm when a sender belongs to another cluster instance.
@@ -43,10 +46,40 @@ impl Admission {
     /// `FAILED_PRECONDITION`, with a message that names the expected and the actual ids.
     pub fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
         let sender = self.check_names(sender)?;
-        match self.other_instance(sender.node, sender.instance) {
-            Some(message) => Err(Status::failed_precondition(message)),
-            None => Ok(()),
+        if let Some(message) = self.other_instance(sender.node, sender.instance) {
+            return Err(Status::failed_precondition(message));
         }
+        let founding = self.instance.founding();
+        if founding != sender.founding && founding != 0 && sender.founding != 0 {
+            return Err(Status::failed_precondition(format!(
+                "members {} and {} belong to two clusters that were restored separately",
+                self.node, sender.node
+            )));
+        }
+        self.learn_disks(sender.to_disk.as_slice());
+        Ok(())
+    }
+
+    /// Merges another member's records, and quarantines this member if its disk was replaced. A
+    /// member that awaits readmission ignores them, because its disk is about to become the newest.
+    pub fn learn_disks(&self, records: &[DiskRecord]) {
+        if !matches!(self.participation.stage(), Stage::TakesPart | Stage::Founding) {
+            return;
+        }
+        self.disks.merge(records);
+        if self.disks.is_own_replaced() {
+            self.quarantine(
+                "it runs on a disk that was replaced, and lacks what the member has acknowledged since. It neither serves \
+                 nor votes. Stop it, and start it on its newest data directory or an empty one",
+            );
+        }
+    }
+
+    /// Makes this member stop serving and voting, also after a restart, and raises the alarm.
+    pub fn quarantine(&self, why: &str) {
+        let alarm = alarm(AlarmKind::Quarantined, format!("member {} is quarantined: {why}", self.node));
+        self.participation.quarantine_for(alarm.message.clone(), alarm.since);
+        self.alarms.raise(self.node, alarm);
     }
 
     /// Checks the cluster id and the node id like [`Self::check`], but accepts any instance id.

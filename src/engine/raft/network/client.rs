@@ -40,6 +40,7 @@ use crate::{
     alarms::{Alarms, alarm},
     codec,
     participation::{Participation, Stage},
+    replaced::records::DiskRecords,
     runtime::Runtime,
     snapshots::{SnapshotFile, Snapshots},
     types::{Addresses, TypeConfig, Vote},
@@ -69,6 +70,8 @@ pub struct Network {
     pub snapshots: Snapshots,
     /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
     pub participation: Participation,
+    /// Says which disks were replaced.
+    pub disks: DiskRecords,
     /// The timeout for each response on the replication stream.
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
@@ -111,6 +114,8 @@ impl Network {
             sender: Some(self.pool.sender(target)),
             vote: Some(codec::vote_to(&vote)),
             readmits: start,
+            disks: self.disks.all(),
+            origin: self.participation.origin(),
             ..pb::SnapshotStart::default()
         };
         let answered = send_snapshot(client, header, self.snapshots.clone(), snapshot.snapshot).await;
@@ -227,10 +232,20 @@ impl Link {
             last: rpc.last_log_id.as_ref().map(codec::log_id_to),
             leadership_transfer: rpc.leadership_transfer,
             pre,
+            disks: self.network.disks.all(),
         };
         let mut client = self.client(Lane::Urgent)?;
         let answer =
             self.record_attempt(within(option.soft_ttl(), ask!("vote", self.target, client.vote(request))).await)?;
+        let disks = &self.network.disks;
+        if !answer.missed_disks.is_empty() {
+            disks.merge(&answer.missed_disks);
+            return Err(rpc_error(&Status::aborted("this member didn't know of a replaced disk")));
+        }
+        // A member of an earlier version votes even though its disk was replaced.
+        if disks.is_replaced(self.target, answer.disk, answer.last.as_ref().map(codec::log_id_from)) {
+            return Err(rpc_error(&Status::aborted("the member runs on a disk that was replaced")));
+        }
         convert::vote_response_from(&answer).map_err(|error| network_error(&error))
     }
 }

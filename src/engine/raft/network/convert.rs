@@ -102,6 +102,7 @@ pub fn vote_response_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse
         vote: Some(vote_to(&response.vote)),
         granted: response.vote_granted,
         last: response.last_log_id.as_ref().map(log_id_to),
+        ..pb::VoteResponse::default()
     }
 }
 

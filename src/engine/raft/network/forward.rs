@@ -6,7 +6,7 @@ use std::{future::Future, time::Duration};
 use openraft_rt::AsyncRuntime;
 use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError};
 use ringfence_core::{Refusal, Reply, Request};
-use ringfence_proto::{peer as pb, v1};
+use ringfence_proto::{peer as pb, storage::DiskRecord, v1};
 use tonic::{Code, Response, Status};
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
     pool::{CallClient, Lane, Pool, surely_not_sent},
     trouble::{is_tls_mismatch, reason},
 };
-use crate::{codec, participation::Stage, runtime::Runtime};
+use crate::{codec, runtime::Runtime};
 
 /// A client for calls to one member.
 pub struct Forwarder<'a> {
@@ -143,14 +143,29 @@ impl Forwarder<'_> {
         self.within(client.exchange(request)).await
     }
 
-    /// Asks for the member's stage and its run id, which changes with every restart. Returns `None`
-    /// if the member doesn't answer.
-    pub async fn stage_and_start(&self) -> Option<(Stage, u64)> {
-        let answer = self.ask_status().await.ok()?;
-        Some((Stage::of_message(&answer), answer.start))
+    /// Sends the records of disks, and returns the member's once it has stored them. A member of an
+    /// earlier version counts as having answered, so that it blocks no readmission.
+    pub async fn share_disks(&self, disks: Vec<DiskRecord>) -> Option<Vec<DiskRecord>> {
+        let request = pb::ShareDisksRequest { sender: self.sender(), disks };
+        let mut client = self.client().ok()?;
+        match Runtime::timeout(self.deadline, ask!("forward", self.to, client.share_disks(request))).await.ok()? {
+            Ok(answer) => Some(answer.into_inner().disks),
+            Err(status) => (status.code() == Code::Unimplemented).then(Vec::new),
+        }
     }
 
-    async fn ask_status(&self) -> Result<pb::StatusResponse, ForwardError> {
+    /// Sends this member's standing, and returns the other's. `None` if it doesn't answer.
+    pub async fn meet(&self, standing: pb::Standing) -> Option<pb::Standing> {
+        let request = pb::MeetRequest { sender: self.sender(), standing: Some(standing) };
+        let mut client = self.client().ok()?;
+        self.within(ask!("forward", self.to, client.meet(request))).await.ok()
+    }
+
+    /// Asks for the member's status, with its stage and the ids of its run and its disk.
+    ///
+    /// # Errors
+    /// [`ForwardError::Unreachable`].
+    pub async fn ask_status(&self) -> Result<pb::StatusResponse, ForwardError> {
         let request = pb::StatusRequest { sender: self.sender() };
         let mut client = self.client()?;
         let answer = self.within(ask!("forward", self.to, client.status(request))).await;

@@ -15,7 +15,7 @@ use tonic::{
 #[cfg(not(madsim))]
 use super::link;
 use super::{MESSAGE_BYTES_MAX, append::Transport, retry_limiter::RetryLimiter, trouble::Troubles};
-use crate::{identity::InstanceId, runtime::Runtime};
+use crate::{identity::InstanceId, replaced::records::DiskRecords, runtime::Runtime};
 
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -56,6 +56,7 @@ pub enum Lane {
 pub struct Pool {
     inner: Arc<Inner>,
     instance: InstanceId,
+    disks: Option<DiskRecords>,
 }
 
 struct Inner {
@@ -81,7 +82,7 @@ impl Pool {
             #[cfg(not(madsim))]
             tls: None,
         };
-        Self { inner: Arc::new(inner), instance: InstanceId::default() }
+        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
     }
 
     /// Like [`Pool::new`], but all connections use TLS.
@@ -89,13 +90,13 @@ impl Pool {
     pub fn with_tls(cluster: u64, node: u64, pause: Duration, connector: ringfence_tls::Connector) -> Self {
         let (reached, limiter, troubles) = (Mutex::default(), RetryLimiter::new(pause), Troubles::default());
         let inner = Inner { cluster, node, reached, limiter, troubles, tls: Some(connector) };
-        Self { inner: Arc::new(inner), instance: InstanceId::default() }
+        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
     }
 
-    /// Returns a pool that sends this instance id with every message.
+    /// Returns a pool that sends the ids of the instance and the disks with every message.
     #[must_use]
-    pub fn of_instance(self, instance: InstanceId) -> Self {
-        Self { instance, ..self }
+    pub fn with_ids(self, instance: InstanceId, disks: DiskRecords) -> Self {
+        Self { instance, disks: Some(disks), ..self }
     }
 
     /// Returns the rate limiter for attempts to reach members.
@@ -110,7 +111,16 @@ impl Pool {
 
     /// Builds the header that names the sender and the receiver of a message.
     pub fn sender(&self, to: u64) -> Sender {
-        Sender { cluster: self.inner.cluster, node: self.inner.node, to, readmits: true, instance: self.instance.get() }
+        Sender {
+            cluster: self.inner.cluster,
+            node: self.inner.node,
+            to,
+            readmits: true,
+            instance: self.instance.get(),
+            disk: self.disks.as_ref().map_or(0, DiskRecords::own_id),
+            to_disk: self.disks.as_ref().and_then(|disks| disks.of(to)),
+            founding: self.instance.founding(),
+        }
     }
 
     /// Whether the port is certainly closed: its machine refuses the connection.

@@ -23,6 +23,7 @@ use crate::{
     free_space::FreeSpace,
     handle::Raft,
     participation::Participation,
+    restored::meeting::Meeting,
     snapshots::{SnapshotFile, Snapshots, Unfinished},
     types::{LogId, TypeConfig, Vote},
 };
@@ -35,6 +36,8 @@ pub struct PeerService {
     pub admission: Admission,
     /// Answers questions about the state's hash.
     pub comparison: Comparison,
+    /// Answers restored members.
+    pub meeting: Meeting,
     /// Tracks whether this member takes part in Raft. Until it does, the service refuses all Raft
     /// messages.
     pub participation: Participation,
@@ -93,6 +96,31 @@ impl PeerService {
             return Ok(vote);
         }
         Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
+    }
+
+    /// Installs the snapshot that readmits this member, which then takes part.
+    async fn enter(&self, start: pb::SnapshotStart, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
+        let _entering = self.participation.entering().await;
+        // This member may have entered a cluster while the snapshot arrived.
+        self.check(start.sender.as_ref())?;
+        if !self.participation.expect_readmission(&start)? {
+            return self.install(vote, snapshot).await;
+        }
+        // Store these first, because a member that restarts with the snapshot takes part.
+        let disks = &self.admission.disks;
+        disks.adopt(&start.disks);
+        disks.store().await.map_err(|error| disk(&error))?;
+        self.participation.set_origin(start.origin).await.map_err(|error| disk(&error))?;
+        let answer = self.install(vote, snapshot).await?;
+        // Raft syncs the leader's vote before it installs the snapshot, so both are durable, and
+        // the member may take part.
+        if answer == vote {
+            disks.record_own().await;
+            disks.store().await.map_err(|error| disk(&error))?;
+            self.participation.take_part().await.map_err(|error| disk(&error))?;
+            tracing::info!("the leader's snapshot is installed; this member takes part");
+        }
+        Ok(answer)
     }
 
     /// Answers the leader's replication stream, over any transport. The stream of answers ends
@@ -163,7 +191,21 @@ impl pb::peer_server::Peer for PeerService {
         self.check(message.sender.as_ref())?;
         self.participation.expect_takes_part(message.sender.as_ref())?;
         let vote = codec::vote_from(message.vote.as_ref()).map_err(|error| invalid(&error))?;
-        let mut request = VoteRequest::<TypeConfig>::new(vote, message.last.as_ref().map(codec::log_id_from));
+        let (disks, candidate) = (&self.admission.disks, message.sender.unwrap_or_default());
+        // A candidate that lacks a record could count a replaced disk's vote beside this one. Only
+        // a candidate of an earlier version has no disk id, and it can't learn the record.
+        let missed_disks = disks.missing_in(&message.disks);
+        if candidate.disk != 0 && !missed_disks.is_empty() {
+            return Ok(Response::new(pb::VoteResponse { missed_disks, ..pb::VoteResponse::default() }));
+        }
+        let last = message.last.as_ref().map(codec::log_id_from);
+        if disks.is_replaced(candidate.node, candidate.disk, last) {
+            return Err(Status::failed_precondition(format!(
+                "member {} runs on a disk that was replaced",
+                candidate.node
+            )));
+        }
+        let mut request = VoteRequest::<TypeConfig>::new(vote, last);
         request.leadership_transfer = message.leadership_transfer;
         let answer = if message.pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
         #[cfg(madsim)]
@@ -174,7 +216,8 @@ impl pb::peer_server::Peer for PeerService {
             Ok(_) if !message.pre => ringfence_probes::hit(ringfence_probes::marks::VOTE_REFUSED),
             _ => {}
         }
-        Ok(Response::new(convert::vote_response_to(&answer.map_err(unavailable)?)))
+        let answer = convert::vote_response_to(&answer.map_err(unavailable)?);
+        Ok(Response::new(pb::VoteResponse { disk: disks.own_id(), ..answer }))
     }
 
     async fn install_snapshot(
@@ -196,13 +239,8 @@ impl pb::peer_server::Peer for PeerService {
         let received = blocking(move || unfinished.receive()).await;
         let (meta, file) = received.map_err(|error| Status::data_loss(format!("the snapshot is refused: {error}")))?;
         let snapshot = Snapshot { meta, snapshot: file };
-        let answer = self.install(vote, snapshot).await?;
-        // Raft syncs the leader's vote before it installs the snapshot, so both are durable, and
-        // the member may take part.
-        if readmitted && answer == vote {
-            self.participation.take_part().await.map_err(|error| disk(&error))?;
-            tracing::info!("the leader's snapshot is installed; this member takes part");
-        }
+        let answer =
+            if readmitted { self.enter(start, vote, snapshot).await? } else { self.install(vote, snapshot).await? };
         Ok(Response::new(pb::SnapshotResponse { vote: Some(codec::vote_to(&answer)) }))
     }
 
@@ -273,7 +311,27 @@ impl pb::peer_server::Peer for PeerService {
         }
         let (stage, start) = (self.participation.stage().to_message(), self.participation.start());
         let status = Some(self.forwards.status().await);
-        Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start }))
+        let (disk, backup) = (self.admission.disks.own_id(), self.participation.backup());
+        Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start, disk, backup }))
+    }
+
+    async fn share_disks(
+        &self,
+        request: Request<pb::ShareDisksRequest>,
+    ) -> Result<Response<pb::ShareDisksResponse>, Status> {
+        let pb::ShareDisksRequest { sender, disks } = request.into_inner();
+        self.check(sender.as_ref())?;
+        self.participation.expect_takes_part(sender.as_ref())?;
+        self.admission.learn_disks(&disks);
+        self.admission.disks.store().await.map_err(unavailable)?;
+        Ok(Response::new(pb::ShareDisksResponse { disks: self.admission.disks.all() }))
+    }
+
+    async fn meet(&self, request: Request<pb::MeetRequest>) -> Result<Response<pb::Standing>, Status> {
+        let pb::MeetRequest { sender, standing } = request.into_inner();
+        let sender = self.admission.check_names(sender.as_ref())?;
+        let standing = standing.ok_or_else(|| Status::invalid_argument("the request lacks its sender's standing"))?;
+        Ok(Response::new(self.meeting.answer(sender.node, standing)))
     }
 
     async fn exchange(&self, request: Request<pb::ExchangeRequest>) -> Result<Response<pb::Report>, Status> {

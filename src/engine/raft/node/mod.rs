@@ -42,6 +42,8 @@ use super::{
     participation::Participation,
     quorum::Quorum,
     readmission::Readmission,
+    replaced::{records::DiskRecords, sharing::Sharing},
+    restored::meeting::Meeting,
     runtime::Runtime,
     snapshots::Snapshots,
     stall::Stall,
@@ -73,6 +75,7 @@ struct Inner {
     participation: Participation,
     comparison: Comparison,
     founding_check: FoundingCheck,
+    meeting: Meeting,
     pool: Pool,
     administrator: Administrator,
     heard: LeaderContact,
@@ -97,12 +100,17 @@ struct Opened {
 
 impl Inner {
     /// Starts the maintenance tasks for the disk, leadership and membership.
-    fn start_maintenance(&self, growth: Arc<Growth>, network: Network) {
+    fn start_maintenance(&self, growth: Arc<Growth>, network: Network, sharing: Sharing) {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
         Runtime::spawn(crate::promotion::promote_restored(self.administrator.clone()));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
-        Runtime::spawn(Readmission { administrator, network, silence, stopping: stopping() }.run());
+        // A founder first learns its list of members, in `bootstrap`.
+        if settings.joins {
+            Runtime::spawn(self.meeting.clone().run());
+        }
+        Runtime::spawn(sharing.clone().run());
+        Runtime::spawn(Readmission { administrator, network, sharing, silence, stopping: stopping() }.run());
         let kept = Retention { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
         let (log, snapshots) = (self.log.clone(), self.snapshots.clone());
         Runtime::spawn(upkeep::keep_short(growth, kept, raft(), log, snapshots, stopping()));
@@ -137,7 +145,7 @@ impl Node {
         replica: Arc<Replica>,
         forwards: Arc<dyn Forwards>,
     ) -> Result<Self, StartError> {
-        let config = settings.openraft()?;
+        let mut config = settings.openraft()?;
         // Read the TLS files before touching any data.
         #[cfg(not(madsim))]
         let tls = settings.peer_tls.as_ref();
@@ -156,14 +164,19 @@ impl Node {
             }
             None => (listener, pool),
         };
-        let pool = pool.of_instance(disk.identity.instance().clone());
         let patience = (settings.silence_max() * 2).max(Duration::from_secs(1));
         let participation = Participation::open(&disk, settings.joins).await.map_err(raft_error)?;
+        let disks = DiskRecords::open(&disk).await;
+        let pool = pool.with_ids(disk.identity.instance().clone(), disks.clone());
+        // A restored member may be its cluster's only voter, and must look for a second cluster
+        // before it elects itself.
+        config.enable_elect = participation.origin().is_none();
         let (snapshots, alarms) = (disk.snapshots.clone(), Alarms::default());
         let network = Network {
             pool: pool.clone(),
             snapshots,
             participation: participation.clone(),
+            disks,
             reply_timeout: patience,
             alarms,
             confirmations: Confirmations::default(),
@@ -201,6 +214,7 @@ impl Node {
             cluster: settings.cluster,
             node: settings.id,
             instance: disk.identity.instance().clone(),
+            disks: network.disks.clone(),
             participation: participation.clone(),
             alarms: alarms.clone(),
         };
@@ -212,7 +226,12 @@ impl Node {
             founders: Arc::default(),
             without: settings.found_without.clone(),
         };
+        let sharing = Sharing { administrator: administrator.clone(), admission: admission.clone() };
+        let (peers, listens) = (Peers::default(), settings.listens_before_founding);
+        let meeting =
+            Meeting::new(administrator.clone(), admission.clone(), eligibility.clone(), peers.clone(), listens);
         let service = PeerService {
+            meeting: meeting.clone(),
             admission,
             comparison: comparison.clone(),
             participation: participation.clone(),
@@ -240,17 +259,18 @@ impl Node {
             participation,
             comparison,
             founding_check,
+            meeting,
             pool,
             administrator,
             heard,
-            peers: Peers::default(),
+            peers,
             failure,
             stopping,
             serving: Mutex::new(Some(serving)),
             lock: Mutex::new(disk.lock),
             stopped: tokio::sync::Mutex::new(false),
         };
-        inner.start_maintenance(disk.growth, network);
+        inner.start_maintenance(disk.growth, network, sharing);
         Self { inner: Arc::new(inner) }
     }
 
@@ -290,6 +310,7 @@ impl Node {
             stopping: self.inner.stopping.clone(),
         };
         Runtime::spawn(founder.run());
+        Runtime::spawn(self.inner.meeting.clone().run());
         Ok(())
     }
 

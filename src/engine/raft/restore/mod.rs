@@ -1,20 +1,5 @@
-//! Restores a backup, or a stopped member's data, into the data directory of a new cluster's first
-//! member.
-//!
-//! The result looks as if that member had founded a cluster alone, and then purged its log up to a
-//! snapshot. So the member needs no special code to start. The directory contains:
-//!
-//! - a snapshot of the restored state at the first index, with this member as the only voter,
-//! - an empty log that follows the snapshot, and
-//! - a vote for this member, as if it had been elected leader.
-//!
-//! The new cluster's other members are learners in that snapshot. They start with empty disks, and
-//! the leader readmits and promotes them.
-//!
-//! Restoring each member separately would need the same file, revision jump and member list
-//! everywhere, and one mistake would give the members different states. The drawback of restoring
-//! only one member is that the cluster depends on one disk for a while. If that disk fails, the
-//! operator still has the backup.
+//! Restores a backup, or a stopped member's data, into the data directory of a new cluster's
+//! member. [`crate::restored`] describes the result, and how the members become one cluster.
 //!
 //! The new cluster's name must differ from the old cluster's, because the cluster id derives from
 //! the name. With a different id, the new members refuse any old members that still run. Clients
@@ -24,7 +9,6 @@
 //! last. So after a power cut, no server mistakes a half-restored directory for a usable one.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, BufRead, BufReader, Seek},
     os::fd::AsFd,
@@ -33,26 +17,20 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use prost::Message;
 use ringfence_codec::{
     backup,
     backup_etcd::{self, Restored as Found},
 };
 use ringfence_consensus::Member;
-use ringfence_core::{
-    Command, Entry, State,
-    levels::{LEVEL_NEWEST, file_format},
-    query::Stats,
-};
-use ringfence_proto::storage::{self as pb, BackupHeader};
+use ringfence_core::{Command, Entry, State, levels::LEVEL_NEWEST, query::Stats};
+use ringfence_proto::storage::{BackupHeader, Origin};
 
 use super::{
-    StartError, codec,
+    StartError,
     disk::{self, directory},
-    engine::{LogEngine, Mark, Write, disk::DiskEngine},
-    log_store::record,
-    snapshots::{Snapshots, files::RealFiles, format},
-    types::{Addresses, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote},
+    engine::disk::DiskEngine,
+    restored::{self, FirstDisk},
+    snapshots::{files::RealFiles, format},
 };
 
 mod error;
@@ -64,9 +42,6 @@ use error::unreadable;
 /// The minimum jump beyond the backup's revision, unless the operator chooses a jump. A cluster
 /// that makes 20 000 changes a second needs 14 hours to use this many revisions.
 pub const REVISION_JUMP: u64 = 1_000_000_000;
-/// The term and the index of the new cluster's snapshot. They equal those of the first entry after
-/// a normal founding.
-const FIRST: u64 = 1;
 
 /// Describes the new cluster that a restore founds.
 #[derive(Clone, Debug)]
@@ -75,9 +50,9 @@ pub struct Founding {
     pub cluster: u64,
     /// The new cluster's name.
     pub cluster_name: String,
-    /// The first member, whose data directory is restored.
+    /// The member whose data directory is restored.
     pub founder: Member,
-    /// The other members, which start empty and are promoted to voters automatically.
+    /// The other members, which are promoted to voters automatically.
     pub others: Vec<Member>,
     /// How far the revision jumps ahead of the backup's. If `None`, the jump is computed from the
     /// wall clock.
@@ -99,7 +74,7 @@ pub struct Restored {
     pub without_password: Vec<String>,
 }
 
-/// Creates the first member's data directory from `file`. This call blocks.
+/// Creates a member's data directory from `file`. This call blocks.
 ///
 /// `file` is a Ringfence backup, or a snapshot that etcd's tools saved from a Ringfence or etcd
 /// cluster. `file` may be a pipe, and `-` means standard input. It may also be a stopped member's
@@ -110,7 +85,7 @@ pub struct Restored {
 pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Restored, RestoreError> {
     let input = open(file)?;
     let begun = Begun::in_directory(directory)?;
-    let Found { header, state, without_password } = match read(file, input, directory, founding) {
+    let (Found { header, state, without_password }, origin) = match read(file, input, directory, founding) {
         Ok(read) => read,
         Err(error) => {
             begun.take_back();
@@ -118,7 +93,7 @@ pub fn restore(file: &Path, directory: &Path, founding: &Founding) -> Result<Res
         }
     };
     let at = |error| RestoreError::Io { path: directory.to_owned(), error };
-    write(directory, founding, &state).map_err(at)?;
+    write(directory, founding, origin, &state).map_err(at)?;
     begun.finish().map_err(at)?;
     let stats = state.read(&Stats).unwrap_or_default();
     let (revision, keys, sessions) = (stats.revision, stats.keys, stats.sessions);
@@ -141,23 +116,24 @@ fn open(file: &Path) -> Result<File, RestoreError> {
 }
 
 /// Reads the new cluster's initial state from the backup.
-fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Result<Found, RestoreError> {
+fn read(file: &Path, input: File, directory: &Path, founding: &Founding) -> Result<(Found, Origin), RestoreError> {
     let file = name(file);
     let found = match input.metadata().is_ok_and(|found| found.is_dir()) {
         true => survivor::read_directory(&file, directory)?,
-        false => find(input, directory).map_err(|error| unreadable(file, error))?,
+        false => find(input, directory).map_err(|error| unreadable(file.clone(), error))?,
     };
     if found.header.cluster == founding.cluster {
         return Err(RestoreError::SameCluster(founding.cluster_name.clone()));
     }
     let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64);
     let jump = founding.revision_jump.unwrap_or_else(|| jump_by_clock(&found.header, now_us));
+    let origin = restored::origin(&file.display().to_string(), &found.header, &found.state);
     let mut state = found.state.restored_from_backup(jump)?;
     // Raise the feature level now. A backup is written at the oldest level that can represent its
     // data. The leader would raise the level and generate the instance id too, but only after all
     // members have answered.
     state.apply(&Entry { requests: vec![Command::RaiseLevel { level: LEVEL_NEWEST }.into()], ..Entry::default() });
-    Ok(Found { state, ..found })
+    Ok((Found { state, ..found }, origin))
 }
 
 /// Returns a jump that raises the revision to at least the current time in microseconds since 1970.
@@ -278,41 +254,11 @@ fn refuse_contents(path: &Path, marked: bool) -> Result<(), RestoreError> {
     }
 }
 
-fn write(directory: &Path, founding: &Founding, state: &State) -> io::Result<()> {
-    let Founding { cluster, founder, .. } = founding;
-    let first = LogId { leader_id: LeaderId { term: FIRST, node_id: founder.id }, index: FIRST };
-    let node = |member: &Member| {
-        let (client, peer) = (member.client_address.clone(), member.peer_address.clone());
-        (member.id, Addresses { client, peer, promote: member.id != founder.id })
-    };
-    let nodes: BTreeMap<u64, Addresses> = founding.others.iter().chain([founder]).map(node).collect();
-    let members = Membership::new(vec![BTreeSet::from([founder.id])], nodes).map_err(io::Error::other)?;
-    let meta = SnapshotMeta { last_log_id: Some(first), last_membership: StoredMembership::new(Some(first), members) };
-    let open = || -> io::Result<Snapshots> {
-        let files = RealFiles::open(&directory.join("snapshots"))?;
-        Ok(Snapshots::open(Arc::new(files), *cluster)?.0)
-    };
-    open()?.write(&meta, state)?;
-    // Verify the snapshot by reopening it, as a starting server would.
-    let found = open()?.current().map(|(found, _)| found);
-    if found.as_ref() != Some(&meta) {
-        return Err(io::Error::other("the snapshot that was written can't be read back"));
-    }
-    let engine = DiskEngine::open(&directory.join("log"))?;
-    let format = file_format(state.read(&Stats).map_err(io::Error::other)?.level);
-    let identity =
-        pb::Identity { format, cluster: *cluster, node: founder.id, takes_part: true, ..pb::Identity::default() };
-    let place = codec::log_id_to(&first).encode_to_vec();
-    let vote = codec::vote_to(&Vote::new_committed(FIRST, founder.id)).encode_to_vec();
-    let marks = [
-        (Mark::Identity, identity.encode_to_vec()),
-        (Mark::Vote, vote),
-        (Mark::Committed, place.clone()),
-        (Mark::Purged, place),
-    ];
-    let marks = marks.map(|(mark, value)| Write::Mark { mark, value: record::seal_mark(mark, &value) });
-    engine.write(&marks)?;
-    engine.sync()
+fn write(directory: &Path, founding: &Founding, origin: Origin, state: &State) -> io::Result<()> {
+    let files = Arc::new(RealFiles::open(&directory.join("snapshots"))?);
+    let disk =
+        FirstDisk { cluster: founding.cluster, member: &founding.founder, others: &founding.others, origin, state };
+    disk.write(files, &DiskEngine::open(&directory.join("log"))?)
 }
 
 fn sync(directory: &Path) -> io::Result<()> {

@@ -164,7 +164,7 @@ fn the_golden_snapshot_is_readable() {
 }
 
 fn peer_messages() -> Vec<Bytes> {
-    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, instance: 0 });
+    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, ..peer::Sender::default() });
     let vote = Some(pb::Vote { term: 3, node: 2, committed: false });
     let id = |index| Some(codec::log_id_to(&place(index)));
     let append = peer::AppendRequest {
@@ -174,8 +174,9 @@ fn peer_messages() -> Vec<Bytes> {
         records: entries().iter().map(codec::record_to).collect(),
         committed: id(0),
     };
-    let asked = peer::VoteRequest { sender, vote, last: id(1), leadership_transfer: true, pre: true };
-    let start = peer::SnapshotStart { sender, vote, bytes: 99, readmits: 0 };
+    let asked =
+        peer::VoteRequest { sender, vote, last: id(1), leadership_transfer: true, pre: true, disks: Vec::new() };
+    let start = peer::SnapshotStart { sender, vote, bytes: 99, ..peer::SnapshotStart::default() };
     let snapshot = peer::SnapshotChunk { chunk: Some(peer::snapshot_chunk::Chunk::Start(start)) };
     let transfer = peer::TransferLeaderRequest { sender, from: vote, last: id(1), to: 3 };
     let propose = peer::ProposeRequest {

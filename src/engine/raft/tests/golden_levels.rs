@@ -186,7 +186,7 @@ fn check_peer_messages(level: u32, requests: &[Request], results: &[Result<Reply
     for result in results {
         assert_eq!(&ringfence_codec::result_from(codec::result_to(result)).unwrap(), result);
     }
-    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, instance: 0 });
+    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, ..peer::Sender::default() });
     let propose =
         peer::ProposeRequest { sender, requests: requests.iter().map(codec::request_to).collect(), traces: Vec::new() };
     let replies = peer::ProposeReplies { results: results.iter().map(codec::result_to).collect() };

@@ -321,6 +321,7 @@ pub async fn network(pause: Duration) -> Network {
     Network {
         alarms: crate::alarms::Alarms::default(),
         confirmations: crate::network::confirmations::Confirmations::default(),
+        disks: crate::replaced::records::DiskRecords::open(&disk).await,
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,
         participation,

@@ -112,7 +112,7 @@ pub const KEYS: &[Key] = &[
         "ID=CLIENT/PEER,…",
         "The founding members; in the file, a list of tables with id, client_address and peer_address",
     ),
-    key("founding_wait_ms", "MS", "How long a lone founder with an empty disk listens for an existing cluster"),
+    key("founding_wait_ms", "MS", "How long a lone founder or a restored member listens for an existing cluster"),
     key(
         "found_without",
         "ID,…",

@@ -31,8 +31,9 @@ pub const COPIES: &str = "copies";
 
 const AFTER_RESTORE: &str = "\
 Creates the data directory of one member of a new cluster, whose name must differ from the old cluster's. Pass the settings that the
-server will run with. Restore only one member, before any member of the new cluster starts. If members lists others, start them
-afterwards with the same list and empty directories: they receive the data and become voters by themselves.
+server will run with. If members lists others, give them the same list, and leave their directories empty or restore the same
+backup there. Start them together: they form one cluster, and become voters by themselves. A member with a different backup refuses
+to serve. A restored member that reaches nobody for founding_wait_ms serves alone.
 The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
 
 FILE may also be the data directory of a stopped member, which isn't changed. Its whole log is applied, committed or not.
@@ -71,7 +72,7 @@ Exit codes:
 /// Defines the command `ringfenced restore`.
 pub fn restore() -> Command {
     let command = Command::new("restore")
-        .about("Make the first member of a new cluster from a backup or a data directory")
+        .about("Make a member of a new cluster from a backup or a data directory")
         .after_help(AFTER_RESTORE)
         .arg(
             Arg::new("file")

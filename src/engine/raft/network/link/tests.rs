@@ -14,7 +14,7 @@ use crate::network::pool::surely_not_sent;
 
 fn request(number: u64) -> pb::AppendRequest {
     pb::AppendRequest {
-        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, instance: 0 }),
+        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() }),
         ..pb::AppendRequest::default()
     }
 }
@@ -61,7 +61,9 @@ async fn a_replication_link_delivers_its_final_status_unchanged() {
 }
 
 fn read(number: u64) -> pb::ReadIndexRequest {
-    pb::ReadIndexRequest { sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, instance: 0 }) }
+    pb::ReadIndexRequest {
+        sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() }),
+    }
 }
 
 /// The side of a call link that receives the calls.

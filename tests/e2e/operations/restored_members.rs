@@ -1,0 +1,94 @@
+//! An operator restores a backup on every member, as etcd's manual teaches, and gets one cluster.
+
+use ringfence_harness::{TestCluster, binaries, wait::until};
+
+use super::rescue::{save_as_etcdctl, voters_are};
+
+const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
+const OTHER_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/72fe5b4/cluster.backup");
+
+/// Restores one file on each member, and starts none.
+async fn restored(files: [&str; 3]) -> TestCluster {
+    let cluster = TestCluster::prepare(TestCluster::steady(3).name("restored"));
+    for (id, file) in (1..).zip(files) {
+        let config = cluster.node(id).config().to_str().unwrap();
+        let (code, said) = binaries::run_server(&["restore", file, "--config", config]).await;
+        assert_eq!(code, Some(0), "{said}");
+    }
+    cluster
+}
+
+async fn assert_one_cluster(cluster: &TestCluster) {
+    let mut owners = 0;
+    for id in cluster.ids() {
+        let session = until("a session", async || cluster.raw(id).open(600_000).await).await;
+        owners += u32::from(cluster.raw(id).try_lock("only one", session).await.is_ok());
+    }
+    assert_eq!(owners, 1);
+    for id in cluster.ids() {
+        voters_are(cluster, id, &[1, 2, 3]).await;
+        assert_eq!(cluster.raw(id).get("config/colour").await.unwrap().as_deref(), Some("green"));
+    }
+}
+
+/// Waits until a member refuses to serve for this reason, and returns its whole message.
+async fn refuses(cluster: &TestCluster, id: u64, reason: &str) -> String {
+    let said = until(reason, async || {
+        let said = cluster.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default();
+        if said.contains(reason) { Ok(said) } else { Err(said) }
+    })
+    .await;
+    assert!(cluster.raw(id).put("k", "refused").await.is_err());
+    said
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn members_that_start_together_or_in_turn_form_one_cluster() {
+    let place = tempfile::tempdir().unwrap();
+    let snapshot = place.path().join("snapshot");
+    let source = TestCluster::start(1).await;
+    source.raw(1).put("config/colour", "green").await.unwrap();
+    save_as_etcdctl(&source, &snapshot).await;
+    let together = restored([snapshot.to_str().unwrap(); 3]).await;
+    for id in together.ids() {
+        together.node(id).spawn().unwrap();
+    }
+    assert_one_cluster(&together).await;
+    drop((source, together));
+
+    // Member 1 was restored before the founder, and member 3 after it, at a higher revision.
+    let in_turn = restored([BACKUP; 3]).await;
+    in_turn.revive(2).await;
+    in_turn.raw(2).put("k", "while alone").await.unwrap();
+    for id in [3, 1] {
+        in_turn.node(id).spawn().unwrap();
+        let found = until("the member to join", async || in_turn.raw(id).get("k").await).await;
+        assert_eq!(found.as_deref(), Some("while alone"));
+    }
+    assert_one_cluster(&in_turn).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_younger_of_two_clusters_stops_and_a_different_backup_is_refused() {
+    let cluster = restored([BACKUP, BACKUP, OTHER_BACKUP]).await;
+    cluster.revive(2).await;
+    cluster.raw(2).put("k", "first").await.unwrap();
+    cluster.node(2).kill().await.unwrap();
+    cluster.revive(1).await;
+    cluster.node(2).spawn().unwrap();
+    refuses(&cluster, 1, "member 2 serves another cluster").await;
+    cluster.node(3).spawn().unwrap();
+    let said = refuses(&cluster, 3, "different backup").await;
+    assert!(said.contains(BACKUP) && said.contains(OTHER_BACKUP), "{said}");
+
+    cluster.node(1).stop().await.unwrap();
+    let (code, said) = binaries::run_server(&["check", cluster.node(1).data().to_str().unwrap()]).await;
+    assert!(code == Some(3) && said.contains("serves another cluster"), "{said}");
+    cluster.node(3).kill().await.unwrap();
+    for id in [1, 3] {
+        std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
+        cluster.node(id).spawn().unwrap();
+    }
+    assert_one_cluster(&cluster).await;
+    assert_eq!(cluster.raw(1).get("k").await.unwrap().as_deref(), Some("first"));
+}
