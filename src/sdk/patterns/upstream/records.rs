@@ -56,6 +56,12 @@ struct Switch {
     reason: String,
 }
 
+/// The value of a claim on `calling`.
+#[derive(Deserialize)]
+struct Calling {
+    replaces: Vec<SessionId>,
+}
+
 #[derive(Deserialize)]
 struct Part {
     per_second: u32,
@@ -89,6 +95,11 @@ pub(super) fn vote_record(verdict: Revision) -> String {
     format!(r#"{{"verdict":{verdict}}}"#)
 }
 
+/// Names the sessions that a caller has lost, so that no process counts their claims.
+pub(super) fn calling_record(lost: &[SessionId]) -> String {
+    serde_json::json!({ "replaces": lost }).to_string()
+}
+
 pub(super) fn part_record(per_second: u32) -> String {
     format!(r#"{{"per_second":{per_second}}}"#)
 }
@@ -111,10 +122,6 @@ impl Records {
 
     pub fn remove(&mut self, key: &[u8]) {
         self.keys.remove(key);
-    }
-
-    pub fn remove_sessions(&mut self, sessions: &[SessionId]) {
-        self.keys.retain(|_, kv| kv.session.is_none_or(|session| !sessions.contains(&session)));
     }
 
     /// Whether a claim that was granted has been released since, for example by force.
@@ -143,11 +150,19 @@ impl Records {
         Verdict { is_open: switch.state == Force::Open, revision }
     }
 
+    /// The claims on a lock, without those of sessions that their process has replaced.
+    fn current_claims(&self, lock: &str) -> impl Iterator<Item = &KeyValue> {
+        let callers = self.claims(CALLING).filter_map(|kv| serde_json::from_slice::<Calling>(&kv.value).ok());
+        let lost: BTreeSet<_> = callers.flat_map(|caller| caller.replaces).collect();
+        self.claims(lock).filter(move |kv| kv.session.is_none_or(|session| !lost.contains(&session)))
+    }
+
     /// Returns the number of votes against this verdict, and the number of calling processes.
     fn tally(&self, verdict: Revision) -> (usize, usize) {
         let vote = vote_record(verdict);
-        let votes: BTreeSet<_> = self.claims(OPEN).filter(|kv| kv.value == vote).map(|kv| kv.session).collect();
-        let callers: BTreeSet<_> = self.claims(CALLING).chain(self.claims(OPEN)).map(|kv| kv.session).collect();
+        let votes: BTreeSet<_> = self.current_claims(OPEN).filter(|kv| kv.value == vote).map(|kv| kv.session).collect();
+        let callers: BTreeSet<_> =
+            self.current_claims(CALLING).chain(self.current_claims(OPEN)).map(|kv| kv.session).collect();
         (votes.len(), callers.len())
     }
 
@@ -172,7 +187,7 @@ impl Records {
             reason,
             is_open: verdict.is_open,
             callers: self.tally(verdict.revision).1,
-            votes: self.claims(OPEN).count(),
+            votes: self.current_claims(OPEN).count(),
             at_once: slots.permits,
             in_flight: slots.owning,
             per_second: self.lowest_rate(),
@@ -196,7 +211,10 @@ mod tests {
         let mut records = Records::new("shop");
         records.extend([vote(1), vote(2)]);
         assert!(records.has_majority_against(0));
-        records.remove_sessions(&[1]);
+        let mut calling = vote(2);
+        (calling.key, calling.value) = (format!("{}/2", key("shop", CALLING)).into(), calling_record(&[1]).into());
+        records.extend([calling]);
+        assert_eq!(records.tally(0), (1, 1));
         assert!(!records.has_majority_against(0));
         records.extend([vote(3)]);
         assert!(records.has_majority_against(0));

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     breaker::{Breaker, Probe},
-    records::{CALLING, OPEN, PROBE, Records, VERDICT, verdict_record, vote_record},
+    records::{CALLING, OPEN, PROBE, Records, VERDICT, calling_record, verdict_record, vote_record},
     state::{Shared, tick},
 };
 use crate::service::RETRY_PAUSE;
@@ -72,10 +72,12 @@ impl Voter<'_> {
         };
         let record = vote_record(verdict.revision);
         drop(self.vote.take_if(|vote| !is_open_here || (!verdict.is_open && vote.claim().value != record)));
-        if !is_calling {
+        // The claim on `calling` cancels the votes of lost sessions, so it must outlast the vote.
+        if !is_calling && !is_open_here && shared.own_claims(OPEN, session).is_empty() {
             self.calling = None;
         } else if self.calling.is_none() {
-            self.calling = Some(shared.lock(CALLING, session).shared().try_acquire().await?);
+            self.calling =
+                Some(shared.lock(CALLING, session).shared().value(calling_record(self.lost)).try_acquire().await?);
             shared.state.lock().refusal = None;
             // Vote only at the next tick, so that callers that started together have all registered
             // by then.
@@ -94,8 +96,6 @@ impl Voter<'_> {
         let claims = shared.client.kv().get_with(GetOptions::range(shared.key(CALLING), shared.key(PROBE))).await?;
         let mut records = Records::new(&shared.settings.name);
         records.extend(claims.kvs);
-        // Otherwise this process would count twice, and could open the breaker alone.
-        records.remove_sessions(self.lost);
         if records.has_majority_against(verdict.revision) {
             self.decide(Txn::new(), verdict.revision, true).await?;
         }
