@@ -39,7 +39,7 @@ pub use saga::{
 pub use service::{Health, Instance, Registration, Service, check_address};
 pub use shards::{Resting, ShardWorker, Shards, ShardsInfo, Share, ShareOwner, share_of};
 pub use streams::{
-    Consumer, Event, Expected, Follower, HandlerError, Outage, Parked, Position, Reactions, RecordedEvent, Streams,
+    Consumer, Event, Expected, Follower, HandlerError, Lag, Outage, Parked, Position, Reactions, RecordedEvent, Streams,
 };
 pub use upstream::{Address, Breaker, CallError, Force, Permit, Upstream, UpstreamBuilder, UpstreamStatus};
 pub use view::View;

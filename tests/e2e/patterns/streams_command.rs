@@ -8,6 +8,7 @@ use ringfence_harness::{
     wait::{until, within},
 };
 use ringfence_patterns::Streams;
+use serde_json::json;
 
 use super::gateway::{terminate, words};
 
@@ -94,4 +95,43 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
     assert_eq!(cli.objects(&words("stream parked shop mail --retry")).await.len(), 1);
     parked(0).await;
     assert_eq!(fs::read_to_string(place.join("handled")).unwrap().matches("Poison").count(), 1);
+}
+
+#[tokio::test]
+async fn a_consumer_keeps_to_its_stream_and_operators_see_move_and_remove_it() {
+    let cluster = TestCluster::start(1).await;
+    let cli = Cli::of(&cluster);
+    let one = async |line: &str| cli.object(&words(&format!("stream {line}"))).await;
+    let fails =
+        async |code, line: &str| cli.fails(code, &words(&format!("stream {line}"))).await["message"].to_string();
+    for stream in ["orders", "returns", "orders", "orders"] {
+        one(&format!("append shop {stream} Placed")).await;
+    }
+    let mut consumer = cli.command(&words("stream follow shop orders --consumer mail -- true")).spawn().unwrap();
+    until("the consumer to catch up", async || {
+        cli.objects(&words("stream lag shop")).await.pop().filter(|mail| mail["lag"] == 0).ok_or(())
+    })
+    .await;
+    for other in ["returns", ""] {
+        assert!(fails(1, &format!("follow shop {other} --consumer mail -- true")).await.contains("another name"));
+    }
+    assert!(fails(1, "reset shop mail --to-start").await.contains("stop it first"));
+    terminate(&consumer);
+    within("the consumer to end", consumer.wait()).await.unwrap();
+
+    assert_eq!(one("reset shop mail --to-start").await["lag"], 3);
+    let first = one("follow shop --count 1").await["position"].as_str().unwrap().to_owned();
+    one(&format!("reset shop mail --after {first}")).await;
+    let lag = one("lag shop mail").await;
+    assert!(lag["lag"] == 2 && lag["after"] == first && lag["oldest_wall_ms"].as_u64() > Some(0), "{lag}");
+    assert_eq!(one("trim shop --keep 1").await, json!({"deleted": 1, "held": 1}));
+    fails(2, "reset shop mail --after 99999999999999999-0").await;
+    for mistyped in ["reset shop mial --to-end", "lag shop mial", "trim shop order --keep 1"] {
+        fails(3, mistyped).await;
+    }
+    assert_eq!(one("reset shop audit --to-end --create").await["lag"], 0);
+    one("reset shop mail --remove").await;
+    assert_eq!(one("trim shop orders --through 9").await, json!({"deleted": 1, "held": 0}));
+    let listed = cli.objects(&words("stream list shop")).await;
+    assert_eq!((listed.len(), &listed[0]), (2, &json!({"stream": "orders", "first": 3, "last": 3, "events": 1})));
 }

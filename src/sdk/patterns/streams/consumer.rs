@@ -51,14 +51,28 @@ impl Streams {
         F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,
         A: Future<Output = Result<Reactions, HandlerError>> + Send + 'static,
     {
+        self.consume(consumer.into(), None, Box::new(move |event| handler(event, Reactions::default()).boxed()))
+    }
+
+    /// Like [`Streams::react`], for the events of one stream. The consumer's position passes the
+    /// other events, so its name is refused for any other stream, and for the whole store.
+    pub fn react_to<F, A>(&self, stream: &str, consumer: impl Into<String>, handler: F) -> Consumer
+    where
+        F: Fn(RecordedEvent, Reactions) -> A + Send + Sync + 'static,
+        A: Future<Output = Result<Reactions, HandlerError>> + Send + 'static,
+    {
+        let only = stream.to_owned();
+        let handler = move |event: RecordedEvent| match event.stream() == only {
+            true => handler(event, Reactions::default()).boxed(),
+            false => std::future::ready(Ok(Reactions::default())).boxed(),
+        };
+        self.consume(consumer.into(), Some(stream.to_owned()), Box::new(handler))
+    }
+
+    fn consume(&self, name: String, stream: Option<String>, handler: Box<Handler>) -> Consumer {
         let (sender, status) = watch::channel(Status::default());
         let stop = Arc::new(Notify::new());
-        let runner = Runner {
-            streams: self.clone(),
-            name: consumer.into(),
-            handler: Box::new(move |event| handler(event, Reactions::default()).boxed()),
-            status: sender,
-        };
+        let runner = Runner { streams: self.clone(), name, stream, handler, status: sender };
         Consumer { status, task: tokio::spawn(runner.run(stop.clone())), stop }
     }
 }
@@ -68,8 +82,8 @@ impl Consumer {
     /// the consumer hasn't handled.
     ///
     /// # Errors
-    /// The reason why the position couldn't be stored. Unless the error is [`Error::Invalid`], the
-    /// consumer keeps trying.
+    /// The reason why the position couldn't be stored, such as [`Error::Conflict`] if the name is
+    /// used for other streams. Unless the error is [`Error::Invalid`], the consumer keeps trying.
     pub async fn ready(&self) -> Result<()> {
         let mut status = self.status.clone();
         let status = status.wait_for(|status| status.is_registered || status.trouble.is_some()).await;
@@ -93,13 +107,15 @@ impl Consumer {
 struct Runner {
     streams: Streams,
     name: String,
+    stream: Option<String>,
     handler: Box<Handler>,
     status: watch::Sender<Status>,
 }
 
 impl Runner {
     async fn run(self, stop: Arc<Notify>) {
-        if let Err(error) = self.streams.check("consumer", &self.name) {
+        let stream = self.stream.iter().try_for_each(|stream| self.streams.check("stream", stream));
+        if let Err(error) = self.streams.check("consumer", &self.name).and(stream) {
             return self.report(Some(error));
         }
         if self.streams.within.is_zero() {
@@ -128,12 +144,15 @@ impl Runner {
     async fn work(&self, slot: &mut Option<Session>) -> Result<Infallible> {
         let Self { streams, name, handler, .. } = self;
         let session = &*slot.insert(streams.client.open_session(SessionOptions::new().ttl(streams.ttl)).await?);
+        self.fix_scope().await?;
         let (key, saved) = (streams.keys().checkpoint(name), Checkpoint::default());
         if streams.client.kv().get(&key).await?.is_none() {
             session.kv().txn(Txn::new().when(Compare::absent(&key)).then(Op::put(&key, saved.encode()))).await?;
         }
         self.status.send_replace(Status { is_registered: true, trouble: None });
         let guard = streams.client.lock(streams.keys().lock(name)).session(session).acquire().await?;
+        // An operator may have given the name to another stream while this process stood by.
+        self.fix_scope().await?;
         let report = &|trouble| self.report(trouble);
         let reactor = Reactor { streams, name, handler: &**handler, report, guard: &guard, saved, saved_in: 0 };
         tokio::select! {
@@ -141,6 +160,30 @@ impl Runner {
             _ = session.lost() => Err(ClientError::SessionLost { session: session.id() }.into()),
             failed = reactor.run() => failed,
         }
+    }
+
+    /// Stores which streams the consumer handles, and fails if its name was used for others.
+    async fn fix_scope(&self) -> Result<()> {
+        let (kv, key) = (self.streams.client.kv(), self.streams.keys().scope(&self.name));
+        let wanted = self.stream.as_deref().unwrap_or_default();
+        let stored = loop {
+            if let Some(stored) = kv.get(&key).await? {
+                break stored.value;
+            }
+            match kv.txn(Txn::new().when(Compare::absent(&key)).then(Op::put(&key, wanted))).await {
+                // A consumer must advance in a full state, so that retention can make room.
+                Err(error) if error.kind() == "STATE_FULL" => return Ok(()),
+                written => drop(written?),
+            }
+        };
+        if stored == wanted {
+            return Ok(());
+        }
+        let describe =
+            |name: &str| if name.is_empty() { "all streams".to_owned() } else { format!("the stream {name:?}") };
+        let (name, has, wanted) = (&self.name, describe(&String::from_utf8_lossy(&stored)), describe(wanted));
+        let message = format!("the consumer {name:?} has one position, for {has}; use another name for {wanted}");
+        Err(Error::Conflict { message })
     }
 
     fn report(&self, trouble: Option<Error>) {

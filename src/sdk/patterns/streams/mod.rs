@@ -12,10 +12,12 @@
 //!
 //! Read `event` and `records` first, then `store` for appends and folds, and `upkeep` for
 //! retention. `consumer` takes the lock, and `reactor` handles the events that `feed` delivers.
+//! `positions` lets operators see and move consumers.
 
 mod consumer;
 mod event;
 mod feed;
+mod positions;
 mod reactions;
 mod reactor;
 mod records;
@@ -25,6 +27,7 @@ mod upkeep;
 pub use consumer::Consumer;
 pub use event::{Event, Expected, RecordedEvent};
 pub use feed::Follower;
+pub use positions::Lag;
 pub use reactions::{HandlerError, Outage, Reactions};
 pub use records::{Parked, Position};
 pub use store::Streams;

@@ -34,6 +34,16 @@ impl Keys {
         format!("{}~stream/at/{consumer}", self.name)
     }
 
+    /// Holds the name of the consumer's only stream, or nothing if it handles all streams.
+    pub(super) fn scope(&self, consumer: &str) -> String {
+        format!("{}~stream/for/{consumer}", self.name)
+    }
+
+    /// Is written whenever a position moves back, so that retention under way notices.
+    pub(super) fn rewound(&self) -> String {
+        format!("{}~stream/rewound", self.name)
+    }
+
     pub(super) fn lock(&self, consumer: &str) -> String {
         format!("{}~stream/react/{consumer}", self.name)
     }

@@ -1,17 +1,14 @@
-//! Retention, and the removal of consumers and parked events.
+//! Retention, and the handling of parked events.
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use ringfence_client::{Compare, DeleteOptions, Error as ClientError, GetOptions, KeyValue, Op, Revision, Txn};
+use ringfence_client::{Compare, DeleteOptions, GetOptions, KeyValue, Op, Revision, Txn};
 
 use super::{
     records::{Parked, Position, decode},
     store::{PAGE, Streams},
 };
-use crate::{
-    error::{Error, Result},
-    names::check_name,
-};
+use crate::{error::Result, names::check_name};
 
 impl Streams {
     /// Lists the streams, each with the versions that it still has. Reads the keys of all events.
@@ -62,7 +59,9 @@ impl Streams {
             let Some((count, last)) = (1..).zip(handled).last() else { return Ok(deleted) };
             let no_new_consumer = Compare::create_revision(keys.checkpoint("")).less_than(page.revision + 1);
             let front = DeleteOptions::range(keys.event(stream, 0), [&last.key[..], &[0]].concat());
-            let txn = Txn::new().when(no_new_consumer.each_with_prefix()).then(Op::delete_with(front));
+            let not_rewound = Compare::mod_revision(keys.rewound()).less_than(page.revision + 1);
+            let txn =
+                Txn::new().when(no_new_consumer.each_with_prefix()).when(not_rewound).then(Op::delete_with(front));
             if kv.txn(txn).await?.succeeded {
                 deleted += count;
                 if !page.more {
@@ -95,26 +94,5 @@ impl Streams {
     pub async fn dismiss(&self, consumer: &str, position: Position) -> Result<bool> {
         self.check("consumer", consumer)?;
         Ok(self.client.kv().delete(self.keys().parked(consumer, position)).await?.deleted > 0)
-    }
-
-    /// Deletes a consumer's position, so that the consumer no longer keeps retention from deleting
-    /// events. If the consumer is started again, it handles every stored event again. Its parked
-    /// events stay listed.
-    ///
-    /// # Errors
-    /// [`Error::Conflict`] if the consumer is running, [`Error::NotFound`] if it has no position.
-    pub async fn remove_consumer(&self, consumer: &str) -> Result<()> {
-        self.check("consumer", consumer)?;
-        let (lock, key) = (self.keys().lock(consumer), self.keys().checkpoint(consumer));
-        let guard = self.client.lock(&lock).try_acquire().await.map_err(|error| match error {
-            ClientError::LockHeld { message } => {
-                Error::Conflict { message: format!("the consumer {consumer:?} runs; stop it first: {message}") }
-            }
-            error => error.into(),
-        })?;
-        let txn = Txn::new().when_holds(&lock, guard.token()).when(Compare::exists(&key)).then(Op::delete(&key));
-        let removed = guard.session().kv().txn(txn).await?.succeeded;
-        guard.release().await?;
-        if removed { Ok(()) } else { Err(Error::NotFound { message: format!("there is no consumer {consumer:?}") }) }
     }
 }

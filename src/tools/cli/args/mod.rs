@@ -150,7 +150,7 @@ pub enum Command {
     /// Workflows that survive the crash of a worker: work, start, list, show, retry, skip, undo.
     #[command(subcommand)]
     Saga(saga::SagaCommand),
-    /// Event streams: append, read, follow, parked.
+    /// Event streams: append, read, follow, parked, list, trim, lag, reset.
     #[command(subcommand)]
     Stream(stream::StreamCommand),
     /// Elections: run a command as the leader, ask for the leader, observe, proclaim, resign.

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use ringfence_patterns::Position;
 
 use super::{TtlArgs, any_number, duration, gateway::file, name, number, positive_duration};
@@ -55,6 +55,83 @@ Examples:
   ringfence stream parked shop/stock mail --retry
   ringfence stream parked shop/stock mail 812-0 --dismiss")]
     Parked(ParkedArgs),
+    /// List the streams of a store, with the versions that they have.
+    #[command(after_help = "\
+Examples:
+  ringfence stream list shop/stock")]
+    List {
+        /// Name of the store.
+        #[arg(value_parser = name())]
+        name: String,
+    },
+    /// Delete old events. A stream's last event stays, and so do those that a consumer still needs.
+    #[command(after_help = "\
+Examples:
+  ringfence stream trim shop/stock --keep 1000
+  ringfence stream trim shop/stock tea --through 41")]
+    Trim(TrimArgs),
+    /// Show how many events each consumer has yet to handle.
+    #[command(after_help = "\
+Examples:
+  ringfence stream lag shop/stock
+  ringfence --json stream lag shop/stock mail | jq .lag")]
+    Lag {
+        /// Name of the store.
+        #[arg(value_parser = name())]
+        name: String,
+        /// Show only this consumer.
+        consumer: Option<String>,
+    },
+    /// Move or remove the position of a stopped consumer.
+    #[command(after_help = "\
+Examples:
+  ringfence stream reset shop/stock mail --after 812-0
+  ringfence stream reset shop/stock audit --to-end --create
+  ringfence stream reset shop/stock mail --remove")]
+    Reset(ResetArgs),
+}
+
+/// The arguments of `stream trim`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("limit").required(true).args(["keep", "through"])))]
+pub struct TrimArgs {
+    /// Name of the store.
+    #[arg(value_parser = name())]
+    pub name: String,
+    /// Trim only this stream.
+    pub stream: Option<String>,
+    /// Keep this many of each stream's newest events.
+    #[arg(long, value_name = "N", value_parser = number::<u64>(1..=u64::MAX))]
+    pub keep: Option<u64>,
+    /// Delete the stream's events up to and including this version.
+    #[arg(long, value_name = "VERSION", requires = "stream", value_parser = any_number)]
+    pub through: Option<u64>,
+}
+
+/// The arguments of `stream reset`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("to").required(true).args(["to_start", "to_end", "after", "remove"])))]
+pub struct ResetArgs {
+    /// Name of the store.
+    #[arg(value_parser = name())]
+    pub name: String,
+    /// Name of the consumer.
+    pub consumer: String,
+    /// Handle all stored events again.
+    #[arg(long)]
+    pub to_start: bool,
+    /// Skip all stored events.
+    #[arg(long)]
+    pub to_end: bool,
+    /// Continue after the event at this position.
+    #[arg(long, value_name = "POSITION", value_parser = position)]
+    pub after: Option<Position>,
+    /// Forget the consumer, so that it no longer holds up `trim`.
+    #[arg(long)]
+    pub remove: bool,
+    /// Create the consumer if it is unknown.
+    #[arg(long, conflicts_with = "remove")]
+    pub create: bool,
 }
 
 /// The arguments of `stream append`.
@@ -109,7 +186,8 @@ pub struct FollowArgs {
     /// Exit after this many events.
     #[arg(long, value_name = "N", conflicts_with = "consumer", value_parser = number::<u64>(1..=u64::MAX))]
     pub count: Option<u64>,
-    /// Run the command as this consumer.
+    /// Run the command as this consumer. A name serves either one stream or all streams. `stream
+    /// reset` sets its position.
     #[arg(long, value_name = "NAME", requires = "command")]
     pub consumer: Option<String>,
     /// Time limit for the command.

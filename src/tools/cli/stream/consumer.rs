@@ -1,10 +1,11 @@
 //! `ringfence stream follow --consumer`: runs a command for each event.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use nix::sys::signal::Signal;
-use ringfence_patterns::{HandlerError, Outage, RecordedEvent, Streams};
+use ringfence_patterns::{Error, HandlerError, Outage, RecordedEvent, Streams};
 use tokio::sync::{Mutex, broadcast, oneshot};
 
 use crate::args::RunArgs;
@@ -21,7 +22,6 @@ const OUTAGE: u8 = 75;
 
 struct Handler {
     args: RunArgs,
-    stream: Option<String>,
     variables: Vec<(&'static str, String)>,
     signals: broadcast::Sender<Signal>,
     /// Locked while a command runs. The mutex is needed because a command that has timed out may
@@ -35,20 +35,29 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
     log::start(context.output.is_json());
     let handler = Arc::new(Handler {
         args: RunArgs { grace: args.grace, command: args.command },
-        stream: args.stream,
         variables: hold::cluster_variables(context),
         signals: broadcast::Sender::new(16),
         running: Arc::default(),
     });
     let (streams, shared) =
         (Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within), handler.clone());
-    let consumer = streams.react(name, move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then)));
+    let handle = move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then));
+    let consumer = match &args.stream {
+        Some(stream) => streams.react_to(stream, name, handle),
+        None => streams.react(name, handle),
+    };
     let failed = async {
         match consumer.ready().await {
             // Give up if the cluster has never answered, because a wrong address is then more
             // likely than an outage.
             Err(error) if !error.is_transient() || !context.is_answered().await => error,
-            _ => std::future::pending().await,
+            // After an outage, the name may still turn out to be used for other streams.
+            _ => loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if let Some(error @ Error::Conflict { .. }) = consumer.trouble() {
+                    break error;
+                }
+            },
         }
     };
     let ended = async {
@@ -75,9 +84,6 @@ impl Handler {
     /// the lock is lost. Stopping a process takes time, so the command runs in a spawned task,
     /// which outlives this future. The task stops the command when the `oneshot` sender is dropped.
     async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
-        if self.stream.as_ref().is_some_and(|stream| stream != event.stream()) {
-            return Ok(());
-        }
         let running = self.running.clone().lock_owned().await;
         let (_wanted, unwanted) = oneshot::channel::<()>();
         let mut variables = self.variables.clone();

@@ -1,6 +1,6 @@
 //! Formats events as lines of output.
 
-use ringfence_patterns::RecordedEvent;
+use ringfence_patterns::{Position, RecordedEvent};
 
 use crate::output::{Object, escape};
 
@@ -18,4 +18,8 @@ pub fn json(object: Object, event: &RecordedEvent) -> String {
 
 pub fn columns(event: &RecordedEvent) -> String {
     format!("{}\t{}\t{}", event.version(), escape(event.kind().as_bytes()), data(event))
+}
+
+pub fn position_text(position: Position) -> String {
+    format!("{}-{}", position.revision, position.index)
 }

@@ -2,6 +2,7 @@
 
 mod consumer;
 mod lines;
+mod upkeep;
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use ringfence_patterns::{Error, Event, Expected, Parked, Position, RecordedEvent
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use self::lines::{columns, json};
+use self::lines::{columns, json, position_text};
 use crate::args::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCommand};
 use crate::context::{Context, Done};
 use crate::exit;
@@ -27,6 +28,10 @@ pub async fn run(context: &Context, command: StreamCommand) -> Done {
         StreamCommand::Append(args) => append(context, args).await?,
         StreamCommand::Read(args) => read(context, args).await?,
         StreamCommand::Parked(args) => parked(context, args).await?,
+        StreamCommand::List { name } => upkeep::list(context, name).await?,
+        StreamCommand::Trim(args) => upkeep::trim(context, args).await?,
+        StreamCommand::Lag { name, consumer } => upkeep::lag(context, name, consumer).await?,
+        StreamCommand::Reset(args) => upkeep::reset(context, args).await?,
         StreamCommand::Follow(args) => {
             args.stream.iter().try_for_each(|stream| check_id("stream", stream))?;
             match args.consumer.clone() {
@@ -72,10 +77,6 @@ async fn append(context: &Context, args: AppendArgs) -> Result<(), Failure> {
     })?;
     let object = || Object::new().field("stream", args.stream.as_str()).field("version", version);
     context.output.either(object, || version.to_string())
-}
-
-fn position_text(position: Position) -> String {
-    format!("{}-{}", position.revision, position.index)
 }
 
 async fn read(context: &Context, args: ReadArgs) -> Result<(), Failure> {
