@@ -8,7 +8,7 @@ pub(crate) struct Key {
     pub id: Option<String>,
     pub key: DecodingKey,
     /// If the JWK names an algorithm, the key verifies only that one (RFC 8725, section 3.1).
-    algorithm: Option<Algorithm>,
+    pub algorithm: Option<Algorithm>,
 }
 
 impl Key {
@@ -18,7 +18,7 @@ impl Key {
 
     /// Returns `None` for a key of an unknown kind, or a key that isn't allowed to verify
     /// signatures.
-    fn from_jwk(fields: &Value) -> Option<Self> {
+    pub fn from_jwk(fields: &Value) -> Option<Self> {
         let may_verify = |operations: &Value| operations.as_array().is_some_and(|all| all.contains(&"verify".into()));
         let field = |name: &str| fields.get(name).filter(|value| !value.is_null());
         if field("use").is_some_and(|purpose| purpose != "sig") || !field("key_ops").is_none_or(may_verify) {
@@ -31,7 +31,7 @@ impl Key {
             Some(name) => Some(name.as_str()?.parse().ok()?),
         };
         let jwk = Jwk::deserialize(fields).ok()?;
-        let key = DecodingKey::from_jwk(&jwk).ok().filter(|key| key.family() != AlgorithmFamily::Hmac)?;
+        let key = DecodingKey::from_jwk(&jwk).ok()?;
         Some(Self { id: jwk.common.key_id, key, algorithm })
     }
 }
@@ -51,7 +51,11 @@ pub(crate) fn parse(contents: &[u8]) -> Result<Vec<Key>, String> {
         // Refuse the whole document if a key is damaged. Skipping that key would in effect revoke
         // it, while refusing keeps the previous keys in use.
         keys.iter().try_for_each(|fields| Jwk::deserialize(fields).map(drop)).map_err(unusable)?;
-        return Ok(keys.iter().filter_map(Key::from_jwk).collect());
+        return Ok(keys
+            .iter()
+            .filter_map(Key::from_jwk)
+            .filter(|key| key.key.family() != AlgorithmFamily::Hmac)
+            .collect());
     }
     let pem = text.as_bytes();
     let key = DecodingKey::from_rsa_pem(pem)

@@ -3,12 +3,13 @@
 //!
 //! An [`Issuer`] reads its keys again when the file changes. The module `keys` parses the keys,
 //! `signatures` checks a token's signature, and `claims` checks the token's issuer, audience,
-//! lifetime and subject.
+//! lifetime and subject. `secrets` parses the gateway's shared secrets, which have their own file.
 
 #![warn(missing_docs)]
 
 mod claims;
 mod keys;
+mod secrets;
 mod signatures;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
     },
 };
 
-use jsonwebtoken::{Algorithm, Validation, errors::ErrorKind};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation, errors::ErrorKind};
 use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -39,7 +40,7 @@ const NO_OBJECT: &str = "the token's claims are not a JSON object";
 /// Maximum size of a key file. A larger one must be the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The supported algorithms. HMAC is left out, because with a shared secret every server that
-/// verifies tokens could also forge them.
+/// verifies tokens could also forge them. Only [`Issuer::with_secret`] allows it.
 const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::RS256,
     Algorithm::RS384,
@@ -68,6 +69,8 @@ pub enum JwtError {
     Algorithm(String),
 }
 
+type Parser = fn(&[u8]) -> Result<Vec<Key>, String>;
+
 /// An issuer whose tokens are accepted.
 pub struct Issuer {
     file: Option<PathBuf>,
@@ -75,6 +78,10 @@ pub struct Issuer {
     audience: String,
     allowed: Vec<Algorithm>,
     keys: Mutex<Keys>,
+    parser: Parser,
+    /// Verifies HS256 tokens. It shares no key with this issuer, so a token can't choose to have a
+    /// public key used as its secret.
+    secret: Option<Box<Issuer>>,
     /// Counts the changes of the keys.
     generation: AtomicU64,
     /// The time at which the file was last read, in seconds since 1970.
@@ -117,7 +124,7 @@ impl Issuer {
             false => algorithms.iter().map(named).collect::<Result<_, _>>()?,
         };
         let contents = read(file)?;
-        let keys = parse(file, &contents)?;
+        let keys = parse(keys::parse, file, &contents)?;
         if keys.is_empty() {
             let why = "has no public key that can be used to verify signatures".to_owned();
             return Err(JwtError::Keys { file: file.to_owned(), why });
@@ -141,9 +148,52 @@ impl Issuer {
             audience: audience.to_owned(),
             allowed: ALGORITHMS.to_vec(),
             keys: Mutex::default(),
+            parser: keys::parse,
+            secret: None,
             generation: AtomicU64::new(0),
             checked_at: AtomicU64::new(now()),
         }
+    }
+
+    /// Also accepts HS256 tokens that are signed with the secret in this file. The file has the
+    /// secret itself, or a JWKS document of `oct` keys, and is read again when it changes.
+    ///
+    /// # Errors
+    /// An unusable file, a secret of less than 32 bytes, or a public key in place of a secret.
+    pub fn with_secret(self, file: &Path) -> Result<Self, JwtError> {
+        let contents = read(file)?;
+        let keys = parse(secrets::parse, file, &contents)?;
+        let unusable = |why: &str| Err(JwtError::Keys { file: file.to_owned(), why: why.to_owned() });
+        if keys.is_empty() {
+            return unusable("has no secret");
+        }
+        if self.publishes(&keys) {
+            return unusable("has a secret that is also among the public keys");
+        }
+        let secret = Self {
+            file: Some(file.to_owned()),
+            allowed: vec![Algorithm::HS256],
+            keys: Mutex::new(Keys { contents, keys: keys.into(), trouble: None }),
+            parser: secrets::parse,
+            ..Self::without_keys(&self.name, &self.audience)
+        };
+        Ok(Self { secret: Some(Box::new(secret)), ..self })
+    }
+
+    /// Whether one of these secrets is a bare public key of this issuer, which its form doesn't
+    /// reveal.
+    fn publishes(&self, secrets: &[Key]) -> bool {
+        let public = self.keys.lock();
+        secrets.iter().map(|secret| secrets::bytes(&secret.key)).any(|secret| {
+            public.keys.iter().any(|key| secrets::bytes(&key.key) == secret)
+                || public.contents.windows(secret.len()).any(|part| part == secret)
+        })
+    }
+
+    /// If the secret's file is currently unusable, returns the reason. The previous secret stays in
+    /// use meanwhile.
+    pub fn secret_trouble(&self) -> Option<String> {
+        self.secret.as_ref()?.trouble()
     }
 
     /// Replaces the keys with those of a JWKS document or PEM text.
@@ -189,6 +239,15 @@ impl Issuer {
     pub fn verify_claims(&self, token: &str) -> Result<Verified, Cow<'static, str>> {
         self.generation();
         let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is not accepted here")?;
+        if let Some(secret) = self.secret.as_ref().filter(|_| header.alg.family() == AlgorithmFamily::Hmac) {
+            let verified = secret.verify_claims(token);
+            // Either file may have changed since the start.
+            let is_public = verified.is_ok() && self.publishes(&secret.keys.lock().keys);
+            if is_public || verified.as_ref().is_err_and(|why| why == UNKNOWN_KEY) {
+                return Err("the token is not signed with the shared secret".into());
+            }
+            return verified;
+        }
         if !self.allowed.contains(&header.alg) {
             let allowed = self.allowed.iter().map(|allowed| format!("{allowed:?}")).collect::<Vec<_>>().join(", ");
             return Err(format!("the token is signed with {:?}, but must use one of {allowed}", header.alg).into());
@@ -234,7 +293,7 @@ impl Issuer {
         let mut keys = self.keys.lock();
         let renewed = read(file).and_then(|contents| {
             let same = contents == keys.contents;
-            Ok((!same).then_some((parse(file, &contents)?, contents)))
+            Ok((!same).then_some((parse(self.parser, file, &contents)?, contents)))
         });
         match renewed {
             Ok(None) => keys.trouble = None,
@@ -263,6 +322,6 @@ fn read(file: &Path) -> Result<Vec<u8>, JwtError> {
     }
 }
 
-fn parse(file: &Path, contents: &[u8]) -> Result<Vec<Key>, JwtError> {
-    keys::parse(contents).map_err(|why| JwtError::Keys { file: file.to_owned(), why })
+fn parse(parser: Parser, file: &Path, contents: &[u8]) -> Result<Vec<Key>, JwtError> {
+    parser(contents).map_err(|why| JwtError::Keys { file: file.to_owned(), why })
 }

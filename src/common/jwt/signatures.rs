@@ -1,11 +1,12 @@
 //! Verifies signatures with `ring`, which TLS uses too.
 
 use jsonwebtoken::{
-    Algorithm, DecodingKey, DecodingKeyKind, EncodingKey,
+    Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind, EncodingKey,
     crypto::{CryptoProvider, JwtSigner, JwtVerifier, KeyUtils},
     errors::ErrorKind,
     signature::{Error as SignatureError, Verifier},
 };
+use ring::hmac;
 use ring::signature::{self as ring_signature, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 
 /// The crypto provider for `jsonwebtoken`. It only verifies signatures, and refuses to sign.
@@ -56,6 +57,11 @@ impl Verifier<Vec<u8>> for Verifying {
             }
             (DecodingKeyKind::SecretOrDer(der), _, Some(other)) => {
                 UnparsedPublicKey::new(other, der).verify(message, signature)
+            }
+            (DecodingKeyKind::SecretOrDer(secret), ..)
+                if self.algorithm == Algorithm::HS256 && self.key.family() == AlgorithmFamily::Hmac =>
+            {
+                hmac::verify(&hmac::Key::new(hmac::HMAC_SHA256, secret), message, signature)
             }
             _ => return Err(SignatureError::new()),
         };

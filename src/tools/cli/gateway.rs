@@ -74,16 +74,31 @@ async fn serve(context: &Context, args: GatewayArgs) -> Done {
     Ok(exit::DONE)
 }
 
+fn issuer(args: &GatewayArgs) -> Result<Option<Issuer>, Failure> {
+    let Some((name, audience)) = args.jwt_issuer.as_ref().zip(args.jwt_audience.as_ref()) else { return Ok(None) };
+    let issuer = match &args.jwt_keys {
+        Some(Keys::File(file)) => Issuer::new(file, name, audience, &[]).map_err(|error| {
+            Failure::usage(format!("--jwt-keys: {error}"))
+                .next("give public keys here, and a secret for HS256 with --jwt-secret")
+        })?,
+        Some(Keys::Url(_)) | None => Issuer::without_keys(name, audience),
+    };
+    match &args.jwt_secret {
+        None => Ok(Some(issuer)),
+        // Don't quote the argument, which may be the secret itself.
+        Some(file) if !file.exists() => Err(Failure::usage("--jwt-secret: there is no such file")
+            .next("save the secret in a file, and give that file's path")),
+        Some(file) => {
+            issuer.with_secret(file).map(Some).map_err(|error| Failure::usage(format!("--jwt-secret: {error}")))
+        }
+    }
+}
+
 fn options(args: &GatewayArgs) -> Result<GatewayOptions, Failure> {
-    let jwt = args.jwt_keys.as_ref().zip(args.jwt_issuer.as_ref().zip(args.jwt_audience.as_ref()));
-    let issuer = jwt.map(|(keys, (issuer, audience))| match keys {
-        Keys::File(file) => Issuer::new(file, issuer, audience, &[]),
-        Keys::Url(_) => Ok(Issuer::without_keys(issuer, audience)),
-    });
     let identity = args.listen_cert.clone().map(Source::File).zip(args.listen_key.clone().map(Source::File));
     let tls = identity.is_some().then(|| Acceptor::new(Group { identity, ca: None, member: None }));
     Ok(GatewayOptions {
-        issuer: issuer.transpose().map_err(|error| Failure::usage(format!("--jwt-keys: {error}")))?,
+        issuer: issuer(args)?,
         tls: tls.transpose().map_err(|error| Failure::usage(format!("--listen-cert: {error}")))?,
         behind_proxy: args.behind_proxy,
         zone: args.zone.clone(),

@@ -3,14 +3,18 @@
 
 use std::sync::{Arc, Mutex};
 
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 use futures::future::join_all;
+use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use ringfence_harness::{TestCluster, cli::Cli, http::ask, wait::until};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-use super::gateway::{Gateway, echo, listen, read_to, route, words};
+use super::gateway::{Gateway, echo, listen, read_to, relay, route, words};
 
 fn key(seed: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()
@@ -141,4 +145,95 @@ async fn headers_are_edited_responses_cached_and_requests_logged() {
     ] {
         assert!(metrics.lines().any(|line| line == sample), "{sample} in {metrics}");
     }
+}
+
+#[tokio::test]
+async fn a_shared_secret_verifies_hs256_and_a_public_key_never_does() {
+    const SECRET: &str = "thirty-two bytes or more of secret text";
+    let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+    let (cli, [keys, secret]) = (Cli::of(&cluster), ["keys", "secret"].map(|name| place.path().join(name)));
+    route(&cli, &format!("all --path / --to shop/web --at {} --jwt", echo().await)).await;
+    std::fs::write(&keys, jwks(1)).unwrap();
+    let alone = format!("--jwt-secret {} --jwt-issuer us --jwt-audience shop", secret.display());
+    let both = format!("{alone} --jwt-keys {}", keys.display());
+    let public = key(1).public_key().as_ref().to_vec();
+    let der = [b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00", &public[..]].concat();
+    let pem = format!("-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n", STANDARD.encode(&der));
+    let forms =
+        [pem.into(), jwks(1).into(), STANDARD.encode(&der).into(), URL_SAFE_NO_PAD.encode(&public).into(), der, public];
+    for (contents, cause) in forms.iter().map(|form| (&form[..], "public key")).chain([(&b"short"[..], "at least 32")])
+    {
+        std::fs::write(&secret, contents).unwrap();
+        let refusal = cli.fails(2, &words(&format!("gateway shop/front --listen 127.0.0.1:0 {both}"))).await;
+        assert!(refusal["message"].to_string().contains(cause), "{refusal}");
+    }
+
+    std::fs::write(&secret, format!("\u{feff}{SECRET}\r\n")).unwrap();
+    let (alone, both) = (Gateway::start(&cli, &words(&alone)).await, Gateway::start(&cli, &words(&both)).await);
+    let code = async |gateway: &Gateway, secret: &[u8]| {
+        let claims = json!({"iss": "us", "aud": "shop", "sub": "ann", "exp": 1_u64 << 40});
+        let signed = [json!({"alg": "HS256"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret), signed.as_bytes()));
+        gateway.ask("GET /", &[&format!("Authorization: Bearer {signed}.{tag}")]).await.code
+    };
+    assert_eq!([code(&alone, SECRET.as_bytes()).await, code(&both, SECRET.as_bytes()).await], [200; 2]);
+    assert_eq!(both.ask("GET /", &[&bearer(1, "ann", "")]).await.code, 200);
+    for form in &forms {
+        assert_eq!(code(&both, form).await, 401);
+    }
+    std::fs::write(&secret, json!({"keys": [{"kty": "oct", "k": URL_SAFE_NO_PAD.encode([7; 32])}]}).to_string())
+        .unwrap();
+    until("the new secret", async || (code(&alone, &[7; 32]).await == 200).then_some(()).ok_or(())).await;
+    assert_eq!(code(&alone, SECRET.as_bytes()).await, 401);
+}
+
+#[tokio::test]
+async fn neither_a_replaced_response_nor_an_own_error_is_cached() {
+    let cluster = TestCluster::start(1).await;
+    let (cli, (service, address)) = (Cli::of(&cluster), listen().await);
+    let rules = "--set-response-header Cache-Control:max-age=99 --set-response-header CDN-Cache-Control:max-age=99";
+    route(&cli, &format!("all --path / --to shop/web --at {address} --cache {rules}")).await;
+    let gateway = Gateway::start(&cli, &[]).await;
+    // This returns only if the request reaches the service.
+    let forwarded = async |method: &str| {
+        let request = format!("{method} /tea HTTP/1.1\r\nHost: shop\r\nConnection: close\r\n\r\n");
+        let (client, mut served) = gateway.connect(&request, &service).await;
+        read_to(&mut served, "\r\n\r\n").await;
+        (client, served)
+    };
+    let finish = async |(mut client, mut served)| {
+        let answer =
+            "HTTP/1.1 200 OK\r\nconnection: close\r\ncache-control: max-age=3600\r\ncontent-length: 2\r\n\r\n{}";
+        relay(&mut served, answer, &mut client, "{}").await;
+    };
+    let early = forwarded("GET").await;
+    finish(forwarded("PUT").await).await;
+    finish(early).await;
+    finish(forwarded("GET").await).await;
+
+    let (mut client, served) = forwarded("PUT").await;
+    drop(served);
+    let error = read_to(&mut client, "}").await;
+    assert!(error.contains("502") && error.contains("no-store") && !error.contains("max-age"), "{error}");
+    finish(forwarded("GET").await).await;
+}
+
+#[tokio::test]
+async fn a_consumers_limit_holds_through_a_change_of_leader() {
+    let cluster = TestCluster::start(3).await;
+    let cli = Cli::of(&cluster);
+    route(&cli, &format!("all --path / --to shop/web --at {} --consumer-per-minute 1", echo().await)).await;
+    let gateways = join_all([(); 2].map(|()| Gateway::start(&cli, &["--behind-proxy"]))).await;
+    let code = async |gateway: usize, consumer: u8| {
+        gateways[gateway].ask("GET /", &[&format!("X-Forwarded-For: 127.0.1.{consumer}")]).await.code
+    };
+    assert_eq!([code(0, 1).await, code(1, 2).await], [200; 2]);
+    let leader = cluster.node(cluster.leader().await);
+    leader.pause().await.unwrap();
+    let (during, ()) = tokio::join!(code(1, 1), async {
+        // Let the count reach the leader before it dies.
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        leader.kill().await.unwrap();
+    });
+    assert_eq!(during, 429);
 }

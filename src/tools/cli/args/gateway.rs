@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 
 use super::{TtlArgs, duration, name, number, positive_duration, service::trimmed};
 
@@ -55,6 +55,7 @@ fn keys() -> impl TypedValueParser<Value = Keys> {
 /// The arguments of `gateway`.
 #[derive(Debug, Args)]
 #[command(subcommand_negates_reqs = true)]
+#[command(group(ArgGroup::new("jwt_source").multiple(true).args(["jwt_keys", "jwt_secret"])))]
 pub struct GatewayArgs {
     #[command(subcommand)]
     pub command: Option<GatewayCommand>,
@@ -78,11 +79,15 @@ pub struct GatewayArgs {
     /// them when they change.
     #[arg(long, value_name = "FILE|URL", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = keys())]
     pub jwt_keys: Option<Keys>,
+    /// A file with the shared secret for HS256 tokens, of at least 32 bytes, or with a JWKS of
+    /// `oct` keys. The gateway reloads it when it changes.
+    #[arg(long, alias = "jwt-secret-file", value_name = "FILE", requires_all = ["jwt_issuer", "jwt_audience"], value_parser = file())]
+    pub jwt_secret: Option<PathBuf>,
     /// Required JWT issuer (`iss`).
-    #[arg(long, value_name = "ISS", requires = "jwt_keys", value_parser = trimmed)]
+    #[arg(long, value_name = "ISS", requires = "jwt_source", value_parser = trimmed)]
     pub jwt_issuer: Option<String>,
     /// Required JWT audience (`aud`).
-    #[arg(long, value_name = "AUD", requires = "jwt_keys", value_parser = trimmed)]
+    #[arg(long, value_name = "AUD", requires = "jwt_source", value_parser = trimmed)]
     pub jwt_audience: Option<String>,
     /// Trust the X-Forwarded-* headers of requests. Use this option only if nothing but your own
     /// proxy can connect.

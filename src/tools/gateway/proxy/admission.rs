@@ -12,7 +12,7 @@ use super::{
     exchange::Exchange,
     forward::Call,
     headers::{self, Caller},
-    refusal::Refusal,
+    refusal::{self, Refusal},
     routing::Active,
     tokens,
     upload::ClientBody,
@@ -38,6 +38,7 @@ impl Gateway {
         };
         let mut response = response.unwrap_or_else(Refusal::into_response);
         headers::edit(response.headers_mut(), &route.remove_response_headers, &route.set_response_headers);
+        refusal::forbid_caching(&mut response);
         cors::allow(route, origin, response.headers_mut());
         exchange.end_with(response)
     }
@@ -84,14 +85,17 @@ impl Gateway {
             exchange.set_cached();
             return Ok(response);
         }
-        // A successful request with an unsafe method, such as POST, invalidates the URL's cached
-        // responses. This applies even if this route has no cache, because a route for other
-        // methods may have cached the URL.
-        let changed = (!request.method().is_safe() && self.cache.bytes() > 0).then(|| cache::url(&request));
-        let response = Call::prepare(&self.http, active, request, headers).await?.send().await?;
-        if let Some(url) = changed.filter(|_| response.status().as_u16() < 400) {
-            self.cache.invalidate(url);
+        // A request with an unsafe method, such as POST, invalidates the URL's cached responses.
+        // This applies even if this route has no cache, because a route for other methods may have
+        // cached the URL.
+        let changed = (!request.method().is_safe()).then(|| (cache::host(&request), cache::url(&request)));
+        let call = Call::prepare(&self.http, active, request, headers).await?;
+        let write = changed.map(|(host, url)| self.cache.begin_write(host, url));
+        let response = call.send().await;
+        if let Some(write) = write {
+            write.end(&response);
         }
+        let response = response?;
         Ok(match lookup {
             Some(lookup) => self.cache.fill(lookup, response, SystemTime::now()),
             None => response,

@@ -9,18 +9,18 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Poll, ready},
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, header};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri, header};
 use http_body_util::{BodyExt as _, StreamBody};
 use http_cache_semantics::{BeforeRequest, CacheOptions, CachePolicy};
 use hyper::body::Body as _;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use super::{consumers::fingerprint, headers};
+use super::{consumers::fingerprint, headers, refusal::Refusal};
 use crate::outgoing::{Body, full};
 
 pub(super) const STATUS: HeaderName = HeaderName::from_static("cache-status");
@@ -30,6 +30,11 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of responses being buffered for the cache at once. Further responses are
 /// forwarded without being cached.
 const FILLS_MAX: usize = 64;
+/// Writes are remembered for this many groups of URLs, which bounds the memory. A write to another
+/// URL of the same group only costs a miss.
+const GROUPS: u128 = 1 << 16;
+/// How long a URL isn't cached after a write that the service may still be working on.
+const UNSURE_TIME: Duration = Duration::from_secs(60);
 /// Estimated memory overhead of an entry, and of each of its headers.
 const ENTRY_BYTES: usize = 1024;
 const HEADER_BYTES: usize = 160;
@@ -70,6 +75,8 @@ struct Store {
     by_use: BTreeMap<u64, Key>,
     uses: u64,
     bytes: usize,
+    /// For each group of URLs, the time up to which a request may have read a replaced version.
+    written: BTreeMap<u128, Instant>,
 }
 
 impl Store {
@@ -105,12 +112,53 @@ pub(super) struct Cache {
 pub(super) struct Lookup {
     key: Key,
     request: Request<()>,
+    began: Instant,
+}
+
+/// A request that may change a URL. If it is dropped before its end, the client has left, and the
+/// outcome is unknown.
+pub(super) struct Write<'a> {
+    cache: &'a Cache,
+    host: String,
+    urls: Vec<u128>,
+    is_over: bool,
+}
+
+impl Write<'_> {
+    pub fn end(mut self, response: &Result<Response<Body>, Refusal>) {
+        match response {
+            Err(refusal) if refusal.may_be_sent() => {}
+            Ok(response) if !response.status().is_client_error() => {
+                self.is_over = !matches!(response.status().as_u16(), 202 | 502 | 504);
+                // The write has also changed the URLs that its response names (RFC 9111, 4.4).
+                for name in [header::LOCATION, header::CONTENT_LOCATION] {
+                    let named = response.headers().get(name).and_then(|url| Uri::try_from(url.as_bytes()).ok());
+                    self.urls.extend(named.map(|url| url_at(&self.host, &url)));
+                }
+            }
+            _ => self.urls.clear(),
+        }
+    }
+}
+
+impl Drop for Write<'_> {
+    fn drop(&mut self) {
+        let unsure = if self.is_over { Duration::ZERO } else { UNSURE_TIME };
+        self.urls.iter().for_each(|url| self.cache.invalidate(*url, unsure));
+    }
+}
+
+pub(super) fn host<B>(request: &Request<B>) -> String {
+    headers::authority(request).ok().flatten().map(|host| host.as_str().to_ascii_lowercase()).unwrap_or_default()
 }
 
 /// Returns the fingerprint of the URL that a client asks for.
 pub(super) fn url<B>(request: &Request<B>) -> u128 {
-    let host = headers::authority(request).ok().flatten().map(|host| host.as_str().to_ascii_lowercase());
-    fingerprint([host.as_deref().unwrap_or_default(), request.uri().path(), request.uri().query().unwrap_or_default()])
+    url_at(&host(request), request.uri())
+}
+
+fn url_at(host: &str, url: &Uri) -> u128 {
+    fingerprint([host, url.path(), url.query().unwrap_or_default()])
 }
 
 /// Deep-copies headers, so that a cache entry doesn't keep the connection's whole read buffer
@@ -140,7 +188,7 @@ impl Lookup {
         let key = (url, fingerprint([route.as_bytes(), &version].into_iter().chain(named)));
         let mut request = Request::new(());
         *request.headers_mut() = detached(headers);
-        Some(Self { key, request })
+        Some(Self { key, request, began: Instant::now() })
     }
 }
 
@@ -167,9 +215,15 @@ impl Cache {
         response
     }
 
-    /// Evicts all users' cached responses for a URL that a request may have changed.
-    pub fn invalidate(&self, url: u128) {
-        let mut store = self.store.lock();
+    pub fn begin_write(&self, host: String, url: u128) -> Write<'_> {
+        Write { cache: self, host, urls: vec![url], is_over: false }
+    }
+
+    /// Evicts all users' cached responses for a URL. Also discards the responses to requests that
+    /// are under way, or begin within the time `unsure`.
+    fn invalidate(&self, url: u128, unsure: Duration) {
+        let (mut store, until) = (self.store.lock(), Instant::now() + unsure);
+        store.written.entry(url % GROUPS).and_modify(|before| *before = until.max(*before)).or_insert(until);
         for key in store.entries.range((url, 0)..=(url, u128::MAX)).map(|(key, _)| *key).collect::<Vec<_>>() {
             store.remove(&key);
         }
@@ -184,7 +238,10 @@ impl Cache {
         let keep = move |body: Vec<u8>| {
             entry.bytes += body.len();
             *entry.response.body_mut() = body.into_boxed_slice().into();
-            cache.store.lock().insert(lookup.key, entry, cache.bytes_max);
+            let mut store = cache.store.lock();
+            if store.written.get(&(lookup.key.0 % GROUPS)).is_none_or(|written| *written < lookup.began) {
+                store.insert(lookup.key, entry, cache.bytes_max);
+            }
             drop(permit);
         };
         if response.body().is_end_stream() {
@@ -305,7 +362,7 @@ mod tests {
         }
         fill(&cache, 10, "", "cache-control: max-age=60", BODY_BYTES_MAX + 1);
         assert_eq!([has(8), has(9), has(10)], [false, true, false]);
-        [0, 9].into_iter().for_each(|url| cache.invalidate(url));
+        [0, 9].into_iter().for_each(|url| cache.invalidate(url, Duration::ZERO));
         assert_eq!(cache.bytes(), 0);
     }
 }

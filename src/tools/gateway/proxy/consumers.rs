@@ -33,6 +33,9 @@ const CONSUMERS_MAX: usize = 50_000;
 /// Timeout for counting a request in the cluster. It is longer than a leader election takes. After
 /// a timeout, the gateway counts locally until the cluster answers again.
 const COUNT_TIME_MAX: Duration = Duration::from_secs(8);
+/// Timeout for one try, so that a silent member doesn't use up all of that time.
+const TRY_TIME_MAX: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// One write may count several requests in advance. Those requests must be admitted within this
 /// time.
 const CREDIT_TIME: Duration = Duration::from_secs(1);
@@ -169,7 +172,7 @@ impl Consumers {
         if self.trouble.lock().as_ref().is_none_or(|error| !error.is_transient()) {
             let late =
                 || ringfence_client::Error::Timeout { message: "the cluster didn't answer in time".into() }.into();
-            let taken = timeout(COUNT_TIME_MAX, self.take_in_cluster(id, count, wanted, limit)).await;
+            let taken = timeout(COUNT_TIME_MAX, self.keep_trying(id, count, wanted, limit)).await;
             let taken = taken.unwrap_or_else(|_| Err(late()));
             *self.trouble.lock() = taken.as_ref().err().cloned();
             match taken {
@@ -187,6 +190,18 @@ impl Consumers {
             count.window.add(granted, now_ms());
         }
         Ok(granted)
+    }
+
+    /// Counts in the cluster, also through a change of leader. A try with an unknown outcome may
+    /// count a request twice, which errs on the side of the limit.
+    async fn keep_trying(&self, id: u128, count: &mut Count, wanted: u32, limit: u32) -> Result<u32> {
+        loop {
+            match timeout(TRY_TIME_MAX, self.take_in_cluster(id, count, wanted, limit)).await {
+                Ok(Err(Error::Client(error))) if error.kind() == "STATE_FULL" => return Err(error.into()),
+                Ok(taken) if !taken.as_ref().is_err_and(Error::is_transient) => return taken,
+                _ => sleep(RETRY_PAUSE).await,
+            }
+        }
     }
 
     async fn take_in_cluster(&self, id: u128, count: &mut Count, wanted: u32, limit: u32) -> Result<u32> {

@@ -199,6 +199,9 @@ impl Gateway {
         } else if issuer.is_some_and(|issuer| issuer.generation() > 0 && !issuer.has_keys()) {
             problems.insert("there are no keys for tokens: their source lists none for signatures".to_owned());
         }
+        problems.extend(
+            issuer.and_then(Issuer::secret_trouble).map(|why| format!("the last known JWT secret stays in use: {why}")),
+        );
         problems.extend(self.consumers.problem());
         problems.extend(self.log.as_ref().and_then(AccessLog::problem));
         if self.is_stopping.load(Ordering::Relaxed) {

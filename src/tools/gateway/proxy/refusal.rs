@@ -36,6 +36,11 @@ impl Refusal {
         Self::new(StatusCode::BAD_REQUEST, "BAD_REQUEST", message)
     }
 
+    /// Whether the service may have got the request.
+    pub fn may_be_sent(&self) -> bool {
+        matches!(self.status, StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT)
+    }
+
     pub fn into_response(self) -> Response<Body> {
         let mut response = json_response(&json!({ "error": self.reason, "message": self.message }));
         *response.status_mut() = self.status;
@@ -69,6 +74,21 @@ impl From<CallError> for Refusal {
         };
         Self::new(status, reason, error.to_string())
     }
+}
+
+/// If the response is one of the gateway's own errors, removes what a route's header rules say
+/// about caching. Proxies and CDNs obey their own headers before `Cache-Control`.
+pub(super) fn forbid_caching(response: &mut Response<Body>) {
+    if response.extensions().get::<Reason>().is_none() {
+        return;
+    }
+    let (headers, ends) = (response.headers_mut(), ["cache-control", "surrogate-control", "edge-control", "expires"]);
+    let names: Vec<_> =
+        headers.keys().filter(|name| ends.iter().any(|end| name.as_str().ends_with(end))).cloned().collect();
+    for name in names {
+        headers.remove(name);
+    }
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
 }
 
 pub(super) fn json_response(value: &Value) -> Response<Body> {

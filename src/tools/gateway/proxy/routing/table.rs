@@ -199,7 +199,8 @@ impl Table {
                 }
                 Err(why) => format!("the route {name:?} refuses all requests that it may cover: {why}"),
                 Ok(route) if route.jwt && !has_issuer => format!(
-                    "the route {name:?} refuses all requests: it needs a token, and the gateway has no --jwt-keys"
+                    "the route {name:?} refuses all requests: it needs a token, and the gateway has no --jwt-keys \
+                     or --jwt-secret"
                 ),
                 Ok(_) => continue,
             });
