@@ -26,12 +26,12 @@ use super::{
 
 /// Sets up a `Shop` whose saga has these steps. In the steps, `${AT}` stands for the service's
 /// address.
-async fn open(steps: &str) -> (Shop, Arc<StepService>) {
+pub async fn open(steps: &str) -> (Shop, Arc<StepService>) {
     let file = format!("format = 2\nname = '{NAME}'\nversion = 1\nstep = [{steps}]");
     (Shop::with(&file).await, StepService::start(None).await)
 }
 
-fn work(shop: &Shop, service: &StepService) -> Child {
+pub fn work(shop: &Shop, service: &StepService) -> Child {
     shop.worker(&format!("http://{}", service.address), "5m").spawn().unwrap()
 }
 

@@ -40,7 +40,11 @@ impl Shop {
     }
 
     pub async fn with(file: &str) -> Self {
-        let (cluster, place) = (TestCluster::start(1).await, tempfile::tempdir().unwrap());
+        Self::of(TestCluster::start(1).await, file).await
+    }
+
+    pub async fn of(cluster: TestCluster, file: &str) -> Self {
+        let place = tempfile::tempdir().unwrap();
         cluster.level().await;
         let shop = Self { cli: Cli::of(&cluster), cluster, place };
         shop.save(file);

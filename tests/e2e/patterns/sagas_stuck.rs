@@ -27,7 +27,11 @@ async fn steps_that_fail_panic_or_hang_are_retried_and_never_undone() {
     assert_eq!(scene.outcome("4").await, undone("ship", "no money"));
     scene.runs.skip("2").await.unwrap();
     assert_eq!(scene.outcome("2").await, done(&STEPS[..2]));
-    scene.runs.undo("3").await.unwrap();
+    // A call that hangs may still ship the order, so the undos wait for an operator.
+    assert_eq!(scene.runs.undo("3").await, Ok(Asked::Pending));
+    assert!(scene.stuck("3", Stuck::Failing, "outcome is unknown").await.awaits_outcome());
+    assert_eq!(scene.path("3"), STEPS.join(" "));
+    scene.runs.skip("3").await.unwrap();
     assert_eq!(scene.outcome("3").await, undone("ship", "an operator undid it"));
     scene.mend();
     assert_eq!(scene.outcome("1").await, done(&STEPS));

@@ -11,7 +11,7 @@ use super::{
     keys::Keys,
     report::{Observer, Report},
     runs::{Run, Runs},
-    settings::{Attempt, Keep, OnTimeout, Settings, StepKind, StepSettings, Steps},
+    settings::{Attempt, Keep, OnTimeout, Settings, StepKind, StepSettings, Steps, Undo},
     step::{Step, StepError},
     worker::Worker,
 };
@@ -34,7 +34,7 @@ struct Calls<C> {
 /// service, and let the service use that key to ignore duplicates.
 #[must_use = "a saga does nothing before `work` or `start`"]
 pub struct Saga<C, D> {
-    settings: Settings,
+    pub(super) settings: Settings,
     calls: Vec<Arc<Calls<C>>>,
     data: PhantomData<fn(D) -> D>,
 }
@@ -133,8 +133,19 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
 
     fn add(mut self, name: &str, kind: StepKind, calls: Calls<C>) -> Self {
         let Settings { within, deadline, .. } = self.settings;
-        self.settings.steps.push(StepSettings { name: name.to_owned(), kind, within, deadline });
+        let undo = if calls.undo.is_some() { Undo::ByKey } else { Undo::None };
+        self.settings.steps.push(StepSettings { name: name.to_owned(), kind, undo, within, deadline });
         self.calls.push(Arc::new(calls));
+        self
+    }
+
+    /// Declares that the undo of the most recently added step can't work without the step's result.
+    /// If the step may have had an effect, the worker repeats it until it succeeds or refuses, and
+    /// undoes it only then. Otherwise the worker leaves the undo out.
+    pub fn undo_needs_result(mut self) -> Self {
+        if let Some(step) = self.settings.steps.last_mut().filter(|step| step.undo != Undo::None) {
+            step.undo = Undo::ByResult;
+        }
         self
     }
 
@@ -148,6 +159,7 @@ impl<C: Send + Sync + 'static, D: Serialize + DeserializeOwned + Send + 'static>
 
     /// Limits the total time for all attempts of the most recently added step. If the time runs
     /// out, the run is undone. If called before the first step, it sets the default for all steps.
+    /// Only calls and the pauses between them count, and no wait for a worker.
     /// The saga must be defined with [`Saga::with_results`].
     pub fn deadline(mut self, time: Duration) -> Self {
         *self.settings.steps.last_mut().map_or(&mut self.settings.deadline, |step| &mut step.deadline) = Some(time);

@@ -119,12 +119,11 @@ impl Engine {
         &self.tallies[share as usize]
     }
 
-    /// Returns how many calls in flight would have to finish before the share could move to another
-    /// worker. Returns `None` if the share should stay.
+    /// Returns how many calls in flight this worker would have to finish after the share has moved
+    /// to another worker. Returns `None` if the share should stay.
     ///
-    /// While those calls finish, the share's other runs are paused. So a share with calls in flight
-    /// moves only if this worker has no free slot, in which case the other runs would be waiting
-    /// anyway.
+    /// Each such call costs writes. So a share with calls in flight moves only if this worker has
+    /// no free slot, in which case the share's other runs are waiting.
     pub(super) fn cost_of_move(&self, share: u32) -> Option<usize> {
         let calls = self.tally(share).calls.load(Ordering::Relaxed);
         (calls == 0 || self.slots.available_permits() == 0).then_some(calls)

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 /// write of the record contains the whole history.
 const ENTRIES_MAX: usize = 200;
 pub(super) const SKIPPED: &str = "skipped";
+/// The run was undone past a step that has no undo.
+pub(super) const KEPT: &str = "kept";
 
 /// One event in a run's history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,9 +48,9 @@ pub(super) fn append(history: &mut Vec<HistoryEntry>, entry: HistoryEntry) -> u3
     u32::from(history.len() > ENTRIES_MAX && forget_one(history).is_some())
 }
 
-/// Removes the oldest entry. Entries for skipped steps are removed last, because without them a
-/// skipped step looks like a successful one.
+/// Removes the oldest entry. Entries for skipped and kept steps are removed last, because without
+/// them such a step looks as if it was done or undone.
 pub(super) fn forget_one(history: &mut Vec<HistoryEntry>) -> Option<HistoryEntry> {
-    let oldest = history.iter().position(|entry| entry.event != SKIPPED).unwrap_or(0);
+    let oldest = history.iter().position(|entry| entry.event != SKIPPED && entry.event != KEPT).unwrap_or(0);
     (!history.is_empty()).then(|| history.remove(oldest))
 }

@@ -137,6 +137,14 @@ impl Tray {
         by_age.into_iter().map(|(_, id)| id.to_owned()).collect()
     }
 
+    /// Caches an operator's request that a driver has read, without waiting for the watch.
+    pub(super) fn remember_ask(&self, id: &str, request: &KeyValue) {
+        let requests = &mut self.requests.lock()[Kind::Ask as usize];
+        if requests.get(id).is_none_or(|cached| cached.mod_revision < request.mod_revision) {
+            requests.insert(id.to_owned(), request.clone());
+        }
+    }
+
     /// Forgets a signal that is no longer stored, like [`Tray::settle`].
     pub(super) fn settle_signal(&self, id: &str, name: &str, signal: &KeyValue) {
         self.settle(Kind::Signal, &format!("{id}/{name}"), signal);

@@ -9,6 +9,7 @@ use serde_json::value::RawValue;
 use super::{
     history::HistoryEntry,
     input,
+    keys::Fleet,
     record::{Ended, Record, Refusal, RunState, Stuck},
     wait::Wait,
 };
@@ -54,9 +55,16 @@ pub struct RunInfo {
     pub history: Vec<HistoryEntry>,
     /// The number of events that no longer fit into `history`.
     pub forgotten: u32,
+    #[serde(skip)]
+    awaits: bool,
 }
 
 impl RunInfo {
+    /// Whether the run is to be undone, but must first learn the outcome of its current step.
+    pub fn awaits_outcome(&self) -> bool {
+        self.awaits
+    }
+
     fn of(kv: &KeyValue, prefix: &str, state: RunState) -> Self {
         let id = String::from_utf8_lossy(kv.key.get(prefix.len()..).unwrap_or_default()).into_owned();
         Self { id, state, started_ms: kv.modified_wall_ms, changed_ms: kv.modified_wall_ms, ..Self::default() }
@@ -80,22 +88,19 @@ impl RunInfo {
 
     /// Describes a run that hasn't ended. `signals` lists stored signals as `ID/NAME`, and must
     /// include all signals for this run.
-    pub(super) fn open(
-        kv: &KeyValue,
-        prefix: &str,
-        workers: &BTreeMap<u32, usize>,
-        signals: &BTreeSet<String>,
-    ) -> Self {
+    pub(super) fn open(kv: &KeyValue, prefix: &str, fleet: &Fleet, signals: &BTreeSet<String>) -> Self {
         let info = Self::of(kv, prefix, RunState::Running);
         let record = match Record::decode(kv) {
             Ok(record) => record,
             Err(why) => return info.stuck(Stuck::Record, format!("the record is unreadable: {why}")),
         };
-        let is_orphan = !record.is_parked() && !workers.contains_key(&record.version);
+        let is_orphan = !record.is_parked() && !fleet.workers.contains_key(&record.version);
         let is_signalled = || signals.contains(&format!("{}/{}", info.id, record.step()));
-        let needs_worker = record.waits().is_none_or(|wait| wait.is_due()) || is_signalled();
+        let is_lent = record.lent.is_some_and(|token| fleet.tokens.contains(&token));
+        let needs_worker = !is_lent && (record.waits().is_none_or(|wait| wait.is_due()) || is_signalled());
         let info = Self {
             wait: record.waits(),
+            awaits: record.awaits,
             state: record.state,
             version: Some(record.version),
             step: Some(record.step().to_owned()),

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringfence_client::{Client, GetOptions, KeyValue, OpResult, TxnResult};
+use ringfence_client::{Client, GetOptions, KeyValue, OpResult, Token, TxnResult};
 
 use crate::{
     error::Result,
@@ -16,6 +16,14 @@ pub(super) const SHARES: u32 = 64;
 
 pub(super) fn share_of_run(id: &str) -> u32 {
     share_of(id, SHARES)
+}
+
+/// The live workers of a saga.
+pub(super) struct Fleet {
+    /// The number of workers of each version, without those that are stopping.
+    pub(super) workers: BTreeMap<u32, usize>,
+    /// The tokens of all locks that workers hold.
+    pub(super) tokens: BTreeSet<Token>,
 }
 
 #[derive(Clone, Debug)]
@@ -74,23 +82,33 @@ impl Keys {
         format!("{}~saga/left/v{version}/{share:02}", self.name)
     }
 
+    /// The lock under which a worker finishes a run's call after it has given up the run's share.
+    pub(super) fn call(&self, version: u32, id: &str) -> String {
+        format!("{}~saga/v{version}~finishing/{id}", self.name)
+    }
+
     pub(super) fn shards(&self, version: u32) -> shards::Keys {
         shards::Keys::of(&format!("{}~saga/v{version}", self.name))
     }
 
     /// Counts the live workers of each version.
     pub(super) async fn workers(&self, client: &Client) -> Result<BTreeMap<u32, usize>> {
+        Ok(self.fleet(client).await?.workers)
+    }
+
+    pub(super) async fn fleet(&self, client: &Client) -> Result<Fleet> {
         let prefix = format!("{}~saga/v", self.name);
         let member = |kv: &KeyValue| {
             let version = id_in(kv, &prefix)?.split_once("~shards/members/")?.0.parse::<u32>().ok()?;
             Some((version, kv.session.filter(|_| kv.claim)?))
         };
-        let members: BTreeSet<_> = read_all(client, &prefix).await?.iter().filter_map(member).collect();
+        let all = read_all(client, &prefix).await?;
+        let members: BTreeSet<_> = all.iter().filter_map(member).collect();
         let mut workers = BTreeMap::new();
         for (version, _) in members {
             *workers.entry(version).or_default() += 1;
         }
-        Ok(workers)
+        Ok(Fleet { workers, tokens: all.iter().filter(|kv| kv.claim).map(|kv| kv.create_revision).collect() })
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use super::{
-    record::{RunState, Stuck},
+    state::{RunState, Stuck},
     step::Step,
 };
 

@@ -1,32 +1,26 @@
-//! Starts and lists runs, and sends an operator's requests. None of this needs the saga's
-//! definition.
+//! Starts and lists runs. None of this needs the saga's definition.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     marker::PhantomData,
-    time::Duration,
 };
 
 use ringfence_client::{
     Client, Compare, Error as ClientError, GetOptions, KeyValue, Op, SortBy, Txn, WatchItem, WatchOptions,
 };
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::time::{Instant, sleep};
 
 use super::{
     info::RunInfo,
     input,
     keys::{Keys, found, id_in, read_all},
-    record::{Action, Ask, Ended, Record, RunState, Stuck, json},
-    unowned,
+    record::{Ended, RunState},
 };
 use crate::{
     error::{Error, Result},
     names::{check_id, check_name},
 };
 
-/// How long an operator's call waits for a worker to take the request.
-const ASK_PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum number of attempts to start a run: enough to survive a leader change.
 const START_ATTEMPTS: u32 = 3;
 
@@ -35,16 +29,7 @@ const START_ATTEMPTS: u32 = 3;
 pub struct Runs {
     pub(super) client: Client,
     pub(super) keys: Keys,
-    reason: Option<String>,
-}
-
-/// The answer to an operator's request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
-    /// The request was handled. [`Runs::get`] shows the run's new state.
-    Applied,
-    /// The request is stored, and the run's next worker will handle it.
-    Pending,
+    pub(super) reason: Option<String>,
 }
 
 impl Runs {
@@ -111,10 +96,10 @@ impl Runs {
         // the reverse, so this order can't miss a run that is taken between the two reads.
         let waiting = read_all(&self.client, &new).await?;
         let open = read_all(&self.client, &self.keys.runs()).await?;
-        let (workers, signals) = (self.workers().await?, self.signals(&self.keys.all_signals()).await?);
+        let (fleet, signals) = (self.keys.fleet(&self.client).await?, self.signals(&self.keys.all_signals()).await?);
         let mut by_id = BTreeMap::new();
-        let waiting = waiting.iter().map(|kv| RunInfo::waiting(kv, &new, &workers));
-        for info in waiting.chain(open.iter().map(|kv| RunInfo::open(kv, &run, &workers, &signals))) {
+        let waiting = waiting.iter().map(|kv| RunInfo::waiting(kv, &new, &fleet.workers));
+        for info in waiting.chain(open.iter().map(|kv| RunInfo::open(kv, &run, &fleet, &signals))) {
             by_id.insert(info.id.clone(), info);
         }
         let mut all: Vec<_> = by_id.into_values().collect();
@@ -149,8 +134,9 @@ impl Runs {
         Ok(match self.find(id).await? {
             Place::Ended(kv) => RunInfo::ended(&kv, &self.keys.done("")),
             Place::Open(kv) => {
-                let (workers, signals) = (self.workers().await?, self.signals(&self.keys.signals(id)).await?);
-                RunInfo::open(&kv, &self.keys.runs_of(0), &workers, &signals)
+                let (fleet, signals) =
+                    (self.keys.fleet(&self.client).await?, self.signals(&self.keys.signals(id)).await?);
+                RunInfo::open(&kv, &self.keys.runs_of(0), &fleet, &signals)
             }
             Place::Waiting(kv) => RunInfo::waiting(&kv, &self.keys.waiting(""), &self.workers().await?),
         })
@@ -162,86 +148,7 @@ impl Runs {
         Ok(stored.iter().filter_map(|kv| id_in(kv, &all)).map(str::to_owned).collect())
     }
 
-    /// Tries the current step or undo again at once. If the run is waiting for a time or a signal,
-    /// it keeps waiting.
-    ///
-    /// # Errors
-    /// [`Error::NotFound`]; [`Error::Conflict`] if the run has ended or not begun;
-    /// [`Error::Client`].
-    pub async fn retry(&self, id: &str) -> Result<Asked> {
-        self.ask(id, Action::Retry).await
-    }
-
-    /// Treats the current step or undo as done. Does nothing if the run has meanwhile moved to
-    /// another step or state.
-    ///
-    /// # Errors
-    /// As [`Runs::retry`].
-    pub async fn skip(&self, id: &str) -> Result<Asked> {
-        self.ask(id, Action::Skip).await
-    }
-
-    /// Undoes the run, beginning with its current step. A run that no worker has taken yet ends
-    /// without running any step.
-    ///
-    /// # Errors
-    /// [`Error::NotFound`]; [`Error::Conflict`] if the run ended first; [`Error::Client`].
-    pub async fn undo(&self, id: &str) -> Result<Asked> {
-        let asked = self.ask(id, Action::Undo).await?;
-        match self.get(id).await?.state {
-            RunState::Done => Err(conflict(id, "has ended")),
-            _ => Ok(asked),
-        }
-    }
-
-    async fn ask(&self, id: &str, action: Action) -> Result<Asked> {
-        let mut ask = Ask { action, at: None, state: None, reason: self.reason.clone() };
-        let stored = loop {
-            match self.find(id).await? {
-                Place::Open(stored) => break stored,
-                Place::Ended(_) => return Err(conflict(id, "has ended")),
-                Place::Waiting(_) if action != Action::Undo => return Err(conflict(id, "waits for a worker")),
-                Place::Waiting(request) if self.cancel(id, &request, &ask).await? => return Ok(Asked::Applied),
-                Place::Waiting(_) => {}
-            }
-        };
-        let record = Record::decode(&stored).map_err(|why| Error::unreadable(&stored.key, why))?;
-        if action != Action::Undo {
-            (ask.at, ask.state) = (Some(record.at), Some(record.state));
-        }
-        let has_workers = !self.workers().await?.is_empty();
-        let needs_worker = action == Action::Retry && matches!(record.stuck, Some(Stuck::Input | Stuck::Room));
-        if !has_workers && !needs_worker {
-            let apply_request = |record: &mut Record| _ = record.apply_request(&ask);
-            let txn = Txn::new().then(Op::delete(self.keys.ask(id)));
-            if unowned::change(&self.client, &self.keys, id, &stored, txn, apply_request).await? {
-                return Ok(Asked::Applied);
-            }
-        }
-        let (kv, key, began) = (self.client.kv(), self.keys.ask(id), Instant::now());
-        kv.put(&key, json(&ask)).await?;
-        while has_workers && began.elapsed() < ASK_PATIENCE {
-            sleep(Duration::from_millis(50)).await;
-            if kv.get(&key).await?.is_none() {
-                return Ok(Asked::Applied);
-            }
-        }
-        Ok(Asked::Pending)
-    }
-
-    /// Ends a run that no worker has taken. Returns false if a worker took it meanwhile.
-    async fn cancel(&self, id: &str, request: &KeyValue, ask: &Ask) -> Result<bool> {
-        let (data, started_ms) = (input::parse(&request.value).unwrap_or_default(), request.modified_wall_ms);
-        let mut record = Record { state: RunState::Running, data, started_ms, ..Record::default() };
-        record.apply_request(ask);
-        record.state = RunState::Undone;
-        record.reserve(0);
-        let [done, run, new] = self.places(id);
-        let txn = Txn::new().when(Compare::absent(done)).when(Compare::absent(run)).when(Compare::exists(&new));
-        Ok(self.client.kv().txn(record.store(txn.then(Op::delete(new)), &self.keys, id)).await?.succeeded)
-    }
-
-    fn places(&self, id: &str) -> [String; 3] {
+    pub(super) fn places(&self, id: &str) -> [String; 3] {
         [self.keys.done(id), self.keys.run(id), self.keys.waiting(id)]
     }
 

@@ -11,7 +11,7 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_client::{KeyValue, Op, OpResult, Txn};
 use tokio::{
-    sync::Notify,
+    sync::{Notify, watch},
     time::{sleep, timeout},
 };
 
@@ -43,6 +43,7 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
     };
     let mut due: Vec<String> = open.keys().cloned().chain(tray.ids()).collect();
     let (mut wakeups, mut drivers) = (BTreeMap::<String, Arc<Notify>>::new(), FuturesUnordered::new());
+    let needed = watch::channel(()).0;
     while !share.is_leaving() {
         for id in due.drain(..) {
             if let Some(wakeup) = wakeups.get(&id) {
@@ -56,7 +57,7 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
                 None => Origin::Request,
             };
             let wakeup = wakeups.entry(id.clone()).or_default().clone();
-            drivers.push(Driver::new(engine, share, id, wakeup).drive(origin));
+            drivers.push(Driver::new(engine, share, id, wakeup, needed.subscribe()).drive(origin));
         }
         tokio::select! {
             biased;
@@ -74,15 +75,28 @@ pub(super) async fn run(engine: &Engine, share: &Share) {
         }
     }
     let mut has_active = !open.is_empty() || !waiting.by_id.is_empty();
-    while let Some(left) = drivers.next().await {
-        has_active |= left.is_active;
+    loop {
+        tokio::select! {
+            biased;
+            Some(left) = drivers.next() => has_active |= left.is_active,
+            () = needed.closed() => break,
+        }
     }
-    if has_active {
-        // Mark the hand-over as clean. Without the mark, the next owner assumes a crash and counts
-        // a takeover.
-        let mark = Op::put(engine.settings.keys.left(engine.settings.version, share.number()), "");
-        let _ = share.session().kv().txn(Txn::new().when_holds(share.lock(), share.token()).then(mark)).await;
-    }
+    drop(waiting);
+    // The remaining drivers finish their calls under locks of their own.
+    let has_calls = !drivers.is_empty();
+    let hand_over = async {
+        if has_active || has_calls {
+            // Mark the hand-over as clean. Without the mark, the next owner assumes a crash and
+            // counts a takeover.
+            let mark = Op::put(engine.settings.keys.left(engine.settings.version, share.number()), "");
+            let _ = share.session().kv().txn(Txn::new().when_holds(share.lock(), share.token()).then(mark)).await;
+        }
+        while has_calls && share.release_early().await.is_err_and(|error| error.is_transient()) {
+            sleep(RETRY_PAUSE).await;
+        }
+    };
+    futures::future::join(hand_over, drivers.count()).await;
 }
 
 /// Reads the share's records. Returns the records that need a driver, and whether the previous

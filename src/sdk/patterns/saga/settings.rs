@@ -9,7 +9,6 @@ use serde_json::value::RawValue;
 use super::{
     input::{DATA_BYTES_MAX, Data},
     keys::Keys,
-    record::STEP_NAME_BYTES_MAX,
     report::Observer,
     step::{Step, StepError},
 };
@@ -21,6 +20,8 @@ use crate::{
 /// Maximum number of steps in a saga. There is a limit because each stored record of a run lists
 /// all steps.
 const STEPS_MAX: usize = 64;
+/// Maximum length of a step's name. It is small because every record of a run lists all steps.
+pub(super) const STEP_NAME_BYTES_MAX: usize = 64;
 
 /// The future of one attempt. An attempt at a step returns data, and an attempt at an undo returns
 /// `None`.
@@ -52,10 +53,21 @@ pub(super) enum StepKind {
     Signal(Option<(Duration, OnTimeout)>),
 }
 
+/// How a step is undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Undo {
+    None,
+    /// The undo finds the effect by its key, or by the run's data.
+    ByKey,
+    /// The undo needs the step's result.
+    ByResult,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct StepSettings {
     pub(super) name: String,
     pub(super) kind: StepKind,
+    pub(super) undo: Undo,
     pub(super) within: Duration,
     pub(super) deadline: Option<Duration>,
 }
@@ -106,7 +118,7 @@ impl Settings {
         check_name(&keys.name)?;
         let count = steps.len();
         require((1..=STEPS_MAX).contains(&count), format!("a saga has 1 to {STEPS_MAX} steps, not {count}"))?;
-        for (index, StepSettings { name, kind, within, deadline }) in steps.iter().enumerate() {
+        for (index, StepSettings { name, kind, within, deadline, .. }) in steps.iter().enumerate() {
             let too_long = format!("step {} has a name of more than {STEP_NAME_BYTES_MAX} bytes", index + 1);
             require(name.len() <= STEP_NAME_BYTES_MAX, too_long)?;
             check_id("step name", name)?;

@@ -7,11 +7,7 @@ use std::{
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use ringfence_client::Token;
-
-use super::{
-    record::{Record, RunState},
-    trace,
-};
+use serde::{Deserialize, Serialize};
 
 /// The characters to escape in an idempotency key, so that it is safe in an HTTP header, even in
 /// quotes.
@@ -21,26 +17,21 @@ const UNDO: &str = "~undo";
 /// One attempt to do or to undo a step of a run.
 #[derive(Clone, Debug)]
 pub struct Step {
-    id: String,
-    name: String,
-    key: String,
-    token: Token,
-    attempt: u32,
-    traceparent: String,
-    pending: Option<String>,
-    was_refused: bool,
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) key: String,
+    pub(super) token: Token,
+    pub(super) attempt: u32,
+    pub(super) traceparent: String,
+    pub(super) pending: Option<String>,
+    pub(super) was_refused: bool,
+    pub(super) cancels_job: bool,
 }
 
 impl Step {
-    pub(super) fn new(saga: &str, id: &str, record: &Record, token: Token) -> Self {
-        let (name, attempt) = (record.step().to_owned(), record.failures.saturating_add(1));
-        let undo = if record.state == RunState::Undoing { UNDO } else { "" };
-        let key = utf8_percent_encode(&format!("{saga}/{id}/{name}{undo}"), ESCAPED).to_string();
-        let polls = record.pending.as_ref().map(|pending| format!(" {}", pending.polls)).unwrap_or_default();
-        let traceparent = trace::traceparent(&record.trace, &format!("{key} {token} {attempt}{polls}"));
-        let pending = record.pending.as_ref().map(|pending| pending.note.clone());
-        let was_refused = record.declined && record.refused.as_ref().is_some_and(|refusal| refusal.step == name);
-        Self { id: id.to_owned(), name, key, token, attempt, traceparent, pending, was_refused }
+    pub(super) fn key_of(saga: &str, id: &str, name: &str, is_undo: bool) -> String {
+        let undo = if is_undo { UNDO } else { "" };
+        utf8_percent_encode(&format!("{saga}/{id}/{name}{undo}"), ESCAPED).to_string()
     }
 
     /// The idempotency key, such as `shop/order/4711/charge`. It is the same for every attempt, on
@@ -99,6 +90,13 @@ impl Step {
     pub fn was_refused(&self) -> bool {
         self.was_refused
     }
+
+    /// Whether this attempt undoes a step that was still [pending](StepError::pending) at its
+    /// deadline. The effect may yet come, so the undo must fail unless the service has stopped or
+    /// reversed the work.
+    pub fn cancels_job(&self) -> bool {
+        self.cancels_job
+    }
 }
 
 /// Why a step did not succeed. `?` turns any error into a retry with the same key.
@@ -112,8 +110,20 @@ pub struct StepError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Setback {
     Refused,
-    Failed,
+    Failed(Effect),
     Pending,
+}
+
+/// What a step's attempts may have done, in the order of growing doubt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Effect {
+    None,
+    /// The effect may exist, but the service has stopped working on it.
+    #[default]
+    Possible,
+    /// The service may still be working, so an undo could overtake the effect.
+    Unknown,
 }
 
 impl StepError {
@@ -126,7 +136,19 @@ impl StepError {
 
     /// Reports a temporary failure. The worker tries the step again after a pause.
     pub fn retry(why: impl Display) -> Self {
-        Self { setback: Setback::Failed, why: why.to_string(), pause: None }
+        Self { setback: Setback::Failed(Effect::Possible), why: why.to_string(), pause: None }
+    }
+
+    /// Like [`StepError::retry`], for a call that the service may still be working on, as after a
+    /// timeout. The worker won't undo the step before a later attempt has succeeded or refused.
+    pub fn unanswered(why: impl Display) -> Self {
+        Self { setback: Setback::Failed(Effect::Unknown), ..Self::retry(why) }
+    }
+
+    /// Like [`StepError::retry`], for an attempt that certainly did nothing, as after a refused
+    /// connection.
+    pub fn without_effect(why: impl Display) -> Self {
+        Self { setback: Setback::Failed(Effect::None), ..Self::retry(why) }
     }
 
     /// Reports that the called service has accepted the work, but isn't done yet. The run waits

@@ -6,14 +6,21 @@ use ringfence_client::{Client, Compare, Error as ClientError, KeyValue, Txn};
 use super::{
     engine::Engine,
     keys::{Keys, share_of_run},
-    record::Record,
+    record::{Event, Facts, Record},
+    wait::now_ms,
 };
 use crate::{
     error::{Error, Result},
     shards::Share,
 };
 
-/// Changes a stored record, if the comparisons of `txn` hold. Returns false if the share has an
+/// Whether a live worker is finishing the run's call, after it has given up the share.
+pub(super) async fn is_lent(client: &Client, keys: &Keys, id: &str, record: &Record) -> Result<bool> {
+    let Some(token) = record.lent else { return Ok(false) };
+    Ok(client.kv().txn(Txn::new().when_holds(keys.call(record.version, id), token)).await?.succeeded)
+}
+
+/// Changes a stored record, if the comparisons of `txn` hold. Returns false if the run has an
 /// owner, or the record has changed.
 pub(super) async fn change(
     client: &Client,
@@ -21,15 +28,18 @@ pub(super) async fn change(
     id: &str,
     stored: &KeyValue,
     txn: Txn,
-    change: impl FnOnce(&mut Record),
+    change: impl FnOnce(Record) -> Record,
 ) -> Result<bool> {
-    let mut record = Record::decode(stored).map_err(|why| Error::unreadable(&stored.key, why))?;
+    let record = Record::decode(stored).map_err(|why| Error::unreadable(&stored.key, why))?;
+    if is_lent(client, keys, id, &record).await? {
+        return Ok(false);
+    }
     let lock = keys.shards(record.version).lock(share_of_run(id));
     let guard = match client.lock(&lock).try_acquire().await {
         Err(ClientError::LockHeld { .. }) => return Ok(false),
         guard => guard?,
     };
-    change(&mut record);
+    let record = change(record);
     let txn = txn.when_holds(&lock, guard.token()).when(Compare::mod_revision(&stored.key).equals(stored.mod_revision));
     let answer = guard.session().kv().txn(record.store(txn, keys, id)).await;
     // If the release fails, the lock expires with its session.
@@ -46,9 +56,7 @@ pub(super) async fn hand_over(engine: &Engine, share: &Share, id: &str, stored: 
         return Ok(false);
     }
     let txn = Txn::new().when_holds(share.lock(), share.token()).when(Compare::exists(settings.keys.ask(id)));
-    let adopt = |record: &mut Record| {
-        (record.version, record.by_name) = (settings.version, true);
-        record.convert(settings.has_results);
-    };
+    let adopt =
+        |record: Record| record.after(Event::Adopted, Facts { now_ms: now_ms(), seed: 0, settings: Some(settings) });
     change(client, &settings.keys, id, stored, txn, adopt).await
 }

@@ -1,7 +1,16 @@
 //! The task that keeps one process in the fleet: it joins the fleet, acquires shares, and releases
 //! them.
 
-use std::{collections::BTreeMap, convert::Infallible, future::pending, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{StreamExt as _, stream};
 use ringfence_client::{
@@ -108,7 +117,17 @@ impl Member {
         let membership = self.enlist(&session).await?;
         self.status.send_replace(Status { joined: true, ..Status::default() });
         let (planner, (end, ended)) = (Planner::new(session.id()), mpsc::unbounded_channel());
-        Ok(Tenure { member: self, held: BTreeMap::new(), session, view, membership, planner, end, ended })
+        Ok(Tenure {
+            member: self,
+            held: BTreeMap::new(),
+            finishing: BTreeMap::new(),
+            session,
+            view,
+            membership,
+            planner,
+            end,
+            ended,
+        })
     }
 
     async fn enlist(&self, session: &Session) -> Result<LockGuard> {
@@ -138,6 +157,8 @@ impl Member {
 struct Tenure<'a> {
     member: &'a Member,
     held: BTreeMap<u32, Held>,
+    /// The work that goes on after it has released its share.
+    finishing: BTreeMap<(u32, Token), Task>,
     session: Session,
     view: View<Entry>,
     membership: LockGuard,
@@ -150,6 +171,7 @@ struct Tenure<'a> {
 struct Held {
     token: Token,
     task: Task,
+    is_released: Arc<AtomicBool>,
     /// Dropping this sender asks the work to stop. `None` once the work has been asked to stop.
     stay: Option<watch::Sender<()>>,
 }
@@ -176,7 +198,8 @@ impl Tenure<'_> {
     async fn leave(self) {
         // Collecting drops every `stay` sender first, so that all work is asked to stop at the same
         // time.
-        let tasks: Vec<Task> = self.held.into_values().map(|held| held.task).collect();
+        let tasks: Vec<Task> =
+            self.held.into_values().map(|held| held.task).chain(self.finishing.into_values()).collect();
         let _ = self.membership.release().await;
         for task in tasks {
             task.join().await;
@@ -216,6 +239,7 @@ impl Tenure<'_> {
     }
 
     fn forget(&mut self, (share, token): (u32, Token)) {
+        self.finishing.remove(&(share, token));
         if self.held.get(&share).is_some_and(|held| held.token == token) {
             self.held.remove(&share);
         }
@@ -232,7 +256,13 @@ impl Tenure<'_> {
         self.view.wait_for(self.held.values().map(|held| held.token).fold(self.membership.token(), Token::max)).await;
         let count = self.member.settings.count;
         let info = self.view.read(|_, all| ShardsInfo::of(count, all.values().filter_map(|entry| entry.claim())));
-        self.held.retain(|share, held| info.owners.get(share).is_some_and(|owner| owner.token == held.token));
+        for (share, held) in std::mem::take(&mut self.held) {
+            if info.owners.get(&share).is_some_and(|owner| owner.token == held.token) {
+                self.held.insert(share, held);
+            } else {
+                self.retire(share, held);
+            }
+        }
         self.publish();
         if !matches!(self.view.get("count").as_deref(), Some(Entry::Count(fixed)) if *fixed == count) {
             // The stored number of shares is missing or differs, so store or verify it again.
@@ -249,6 +279,14 @@ impl Tenure<'_> {
         let has_surplus = plan.keep.is_some_and(|keep| self.shed(keep as usize));
         self.take(plan.take).await?;
         Ok(plan.until.into_iter().chain(has_surplus.then(|| Instant::now() + BUSY_PAUSE)).min())
+    }
+
+    /// Drops the work on a share that this process no longer owns, unless the work has released the
+    /// share itself.
+    fn retire(&mut self, share: u32, held: Held) {
+        if held.is_released.load(Ordering::Acquire) {
+            self.finishing.insert((share, held.token), held.task);
+        }
     }
 
     /// Asks the work on surplus shares to stop, so that `keep` shares remain. Returns true if some
@@ -301,19 +339,31 @@ impl Tenure<'_> {
         let token = guard.token();
         let (stay, share) = self.share(number, token);
         let (work, grace, end) = (self.member.work.clone(), self.member.settings.grace, self.end.clone());
+        let is_released = share.is_released.clone();
         let task = Task::spawn(async move {
             share.run(&work, grace).await;
             // If this fails, `release_strays` tries again.
             let _ = guard.release().await;
             let _ = end.send((number, token));
         });
-        self.held.insert(number, Held { token, task, stay: Some(stay) });
+        self.held.insert(number, Held { token, task, is_released, stay: Some(stay) });
     }
 
     fn share(&self, number: u32, token: Token) -> (watch::Sender<()>, Share) {
         let (Settings { keys, count, .. }, session) = (&self.member.settings, self.session.clone());
         let (sender, stay) = watch::channel(());
-        (sender, Share { number, count: *count, lock: keys.lock(number).into(), token, session, stay })
+        (
+            sender,
+            Share {
+                number,
+                count: *count,
+                lock: keys.lock(number).into(),
+                token,
+                session,
+                stay,
+                is_released: Arc::default(),
+            },
+        )
     }
 
     fn publish(&self) {

@@ -1,9 +1,17 @@
 //! One owned share, and the task that runs its work.
 
-use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+    time::Duration,
+};
 
 use futures::future::BoxFuture;
-use ringfence_client::{Session, Token};
+use ringfence_client::{Error as ClientError, Session, Token};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -34,6 +42,8 @@ pub struct Share {
     pub(super) session: Session,
     /// Carries no messages: the sender is dropped to ask the work to stop.
     pub(super) stay: watch::Receiver<()>,
+    /// Set once the work has released the lock itself.
+    pub(super) is_released: Arc<AtomicBool>,
 }
 
 impl Share {
@@ -75,6 +85,16 @@ impl Share {
     /// Waits until [`Share::is_leaving`] is true. Cancel safe.
     pub async fn leaving(&self) {
         let _ = self.stay.clone().changed().await;
+    }
+
+    /// Releases a share that is leaving, before its work returns. The work may go on for the rest
+    /// of its grace period, with whatever other locks protect.
+    pub(crate) async fn release_early(&self) -> crate::error::Result<()> {
+        self.is_released.store(true, Ordering::Release);
+        match self.session.client().locks().release(self.lock(), self.session.id(), self.token).await {
+            Ok(_) | Err(ClientError::NotHeld { .. }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Runs the work until it returns, the grace period is over, or the lease ends.

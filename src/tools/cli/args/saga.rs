@@ -71,10 +71,11 @@ Examples:
         override_usage = "ringfence saga skip [OPTIONS] <NAME> <ID...|--stuck|--all>",
         after_help = "\
 Examples:
-  ringfence saga skip shop/order 4711        after you did the step by hand"
+  ringfence saga skip shop/order 4711        after you did the step by hand
+  ringfence saga skip shop/order --stuck --step charge --undoing --dry-run"
     )]
     Skip(AskArgs),
-    /// Cancel an open run, and undo its steps in reverse order.
+    /// Cancel an open run, and undo its steps in reverse order. A call under way ends first.
     #[command(
         override_usage = "ringfence saga undo [OPTIONS] <NAME> <ID...|--stuck|--all>",
         after_help = "\
@@ -104,6 +105,10 @@ pub struct AskArgs {
     /// With --stuck or --all: only the runs that are at this step.
     #[arg(long, value_name = "NAME", conflicts_with = "ids", value_parser = name())]
     pub step: Option<String>,
+    /// With --stuck or --all: only the runs that are being undone. Without this option, `skip`
+    /// leaves those runs out.
+    #[arg(long, alias = "undos", conflicts_with = "ids")]
+    pub undoing: bool,
     /// The reason, which is recorded in each run's history, and in the outcome of an undone run.
     #[arg(long, value_name = "TEXT")]
     pub reason: Option<String>,

@@ -27,6 +27,9 @@ fn state(run: &RunInfo) -> &str {
 }
 
 fn wait(run: &RunInfo) -> Option<String> {
+    if run.awaits_outcome() {
+        return Some("waits for the step's outcome before it undoes anything".to_owned());
+    }
     let wait = run.wait?;
     let (subject, before_time) = match wait.kind {
         WaitKind::Signal => ("waits for its signal", " until"),
@@ -56,6 +59,7 @@ pub fn object(name: &str, run: &RunInfo) -> Object {
         .field("changed_wall_ms", run.changed_ms)
         .field("waits_for", run.wait.map(|wait| wait.kind.as_str()))
         .field("until_wall_ms", run.wait.and_then(|wait| wait.until_ms))
+        .field("awaits_outcome", run.awaits_outcome())
 }
 
 /// Returns the run's data on one line. Removing raw newlines and tabs is safe, because JSON has
@@ -115,7 +119,7 @@ fn step_state(run: &RunInfo, index: usize) -> &'static str {
     };
     let done = if has(false, "skipped") {
         "skipped"
-    } else if has(false, "timeout") {
+    } else if has(false, "timeout") && !has(false, "done") {
         "timed out"
     } else {
         "done"
@@ -124,8 +128,13 @@ fn step_state(run: &RunInfo, index: usize) -> &'static str {
         (RunState::Done, _) | (RunState::Running | RunState::Undoing, Ordering::Less) => done,
         (RunState::Running, Ordering::Equal) if run.wait.is_some() => "waits",
         (RunState::Running, Ordering::Equal) => "now",
+        (RunState::Undoing, Ordering::Equal) if run.awaits_outcome() => "outcome unknown",
         (RunState::Undoing, Ordering::Equal) => "being undone",
         _ if has(true, "skipped") => "undo skipped",
+        _ if has(true, "kept") && has(false, "skipped") => "skipped",
+        _ if has(true, "kept") || (has(false, "done") && !has(true, "done") && !has(false, "waits")) => {
+            "done; it has no undo, so its effect stays"
+        }
         _ if has(false, "timeout") => "timed out",
         _ if has(false, "cancelled") => "cancelled",
         _ if refused == Some(index) => "refused",

@@ -24,6 +24,9 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
         Failure::usage(escape(format!("{}: {why}", args.file.display()).as_bytes()))
             .next("`ringfence help saga work` shows a definition")
     })?;
+    for warning in definition.warnings() {
+        context.output.warn(&escape(format!("{}: {warning}", args.file.display()).as_bytes()));
+    }
     if args.check {
         announce(context.output, "valid", &definition, None)?;
         return Ok(exit::DONE);

@@ -10,6 +10,7 @@ use hyper::body::Body;
 use serde_json::value::to_raw_value;
 
 use super::definition::{Call, Format};
+use super::secrets::Secrets;
 use super::template::Data;
 
 /// Maximum size of a step's result.
@@ -44,13 +45,15 @@ pub(super) async fn read<B>(
     call: &Call,
     is_undo: bool,
     is_poll: bool,
+    secrets: &Secrets,
 ) -> Result<Progress, Setback>
 where
     B: Body<Error: std::error::Error + Send + Sync + 'static>,
 {
     let (head, body) = response.into_parts();
     if let Some(why) = head.headers.get("ringfence-refused") {
-        let why = if why.is_empty() { "no reason given".to_owned() } else { header_text(why.as_bytes()) };
+        let why =
+            if why.is_empty() { "no reason given".to_owned() } else { secrets.hide(&header_text(why.as_bytes())) };
         return Err(if is_undo { Setback::Failed(format!("refused the undo: {why}")) } else { Setback::Refused(why) });
     }
     let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map(|body| body.to_bytes());
@@ -59,14 +62,14 @@ where
     // not that the job is done.
     let is_listed = call.done.contains(&status.as_u16()) && !is_poll;
     if call.refused.contains(&status.as_u16()) {
-        return Err(Setback::Refused(format!("the service {}", failure(status, &body.unwrap_or_default()))));
+        return Err(Setback::Refused(format!("the service {}", failure(status, &body.unwrap_or_default(), secrets))));
     }
     let is_accepted = status == StatusCode::ACCEPTED && call.format == Format::Two && !is_listed;
     if is_accepted || (is_poll && status.is_redirection() && location.is_some()) {
         return Ok(Progress::Pending(location));
     }
     if !status.is_success() && !is_listed {
-        return Err(Setback::Failed(failure(status, &body.unwrap_or_default())));
+        return Err(Setback::Failed(failure(status, &body.unwrap_or_default(), secrets)));
     }
     let hint = if call.format == Format::Two { "; to ignore the body, set `keep_result = false`" } else { "" };
     match body {
@@ -99,8 +102,9 @@ fn header_text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect())
 }
 
-fn failure(status: StatusCode, body: &Bytes) -> String {
-    let text = std::str::from_utf8(body).unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ");
+fn failure(status: StatusCode, body: &Bytes, secrets: &Secrets) -> String {
+    let text =
+        secrets.hide(std::str::from_utf8(body).unwrap_or_default()).split_whitespace().collect::<Vec<_>>().join(" ");
     if status.is_redirection() {
         format!("answered {status}, and redirects are not followed")
     } else if text.is_empty() || text.starts_with('<') {
@@ -147,7 +151,7 @@ mod tests {
         let call = file.unwrap().calls().nth(usize::from(kind == "undo")).unwrap().clone();
         let body = Full::new(Bytes::from(body.to_owned()));
         let response = Response::builder().status(status).header(header.0, header.1).body(body).unwrap();
-        match read(response, &call, kind == "undo", kind == "poll").now_or_never().unwrap() {
+        match read(response, &call, kind == "undo", kind == "poll", &Secrets::default()).now_or_never().unwrap() {
             Ok(Progress::Done(data)) => format!("done: {}", data.as_ref().map_or("nothing", |data| data.get())),
             other => format!("{other:?}"),
         }

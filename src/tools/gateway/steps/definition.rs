@@ -6,11 +6,12 @@ use std::time::Duration;
 use http::{HeaderMap, Method};
 use ringfence_patterns::OnTimeout;
 
+use super::secrets::Secrets;
 use super::target::Target;
 use super::template::Json;
 
 /// A checked definition of a saga whose steps are HTTP calls.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Clone)]
 pub struct Definition {
     pub(super) name: String,
     pub(super) version: u32,
@@ -20,6 +21,8 @@ pub struct Definition {
     pub(super) keep_for: Option<Duration>,
     pub(super) keep_bytes: Option<u64>,
     pub(super) steps: Vec<NamedStep>,
+    pub(super) secrets: Secrets,
+    pub(super) warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +65,12 @@ pub(super) struct Call {
     pub keeps_result: bool,
 }
 
+impl Call {
+    pub fn needs_result_of(&self, step: &str) -> bool {
+        self.target.path.needs_result_of(step) || self.body.iter().any(|body| body.needs_result_of(step))
+    }
+}
+
 impl Definition {
     /// The saga's name.
     pub fn name(&self) -> &str {
@@ -78,11 +87,31 @@ impl Definition {
         self.steps.iter().map(|step| step.name.as_str()).collect()
     }
 
+    /// The likely mistakes that don't make the file invalid, each with its line.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
     pub(super) fn calls(&self) -> impl Iterator<Item = &Arc<Call>> {
         let calls = self.steps.iter().flat_map(|step| match &step.action {
             Action::Call { run, undo, .. } => [Some(run), undo.as_ref()],
             Action::Pause(_) | Action::Signal(_) => [None, None],
         });
         calls.flatten()
+    }
+}
+
+/// Definitions are equal if they make the same calls, however their files spell them.
+impl PartialEq for Definition {
+    fn eq(&self, other: &Self) -> bool {
+        let settings = |it: &Self| (it.version, it.format, it.room, it.keep, it.keep_for, it.keep_bytes);
+        self.name == other.name && self.steps == other.steps && settings(self) == settings(other)
+    }
+}
+
+/// Leaves out the calls, which contain values from the environment.
+impl std::fmt::Debug for Definition {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_tuple("Definition").field(&self.name).field(&self.version).field(&self.step_names()).finish()
     }
 }

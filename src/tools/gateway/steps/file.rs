@@ -1,5 +1,6 @@
 //! Parses the TOML file that defines a saga. Each error names a line.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use toml::{Spanned, Value};
 
 use super::definition::{Action, Call, Definition, Format, NamedStep};
 use super::fields;
+use super::secrets::Secrets;
 use super::target::Target;
 use super::template::{Json, Piece, Scope, Text, Variables};
 
@@ -84,13 +86,26 @@ impl Definition {
     pub fn parse(text: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
         let file = toml::from_str::<File>(text)
             .map_err(|error| Mistake { at: error.span().unwrap_or_default(), why: error.message().trim().to_owned() });
-        file.and_then(|file| file.check(&variable)).map_err(|Mistake { at, why }| {
+        let used = RefCell::new(BTreeMap::new());
+        let variable =
+            |name: &str| variable(name).inspect(|value| _ = used.borrow_mut().insert(name.to_owned(), value.clone()));
+        let checked = file.and_then(|file| Ok((file.check(&variable)?, file)));
+        let secrets = Secrets::new(&used.borrow());
+        let describe = |Mistake { at, why }| {
             let index = text.get(..at.start).unwrap_or_default().matches('\n').count();
             let pasted = text.lines().nth(index).and_then(ringfence_input::pasted);
             let hint = pasted.map(|hint| format!("; {hint}")).unwrap_or_default();
-            Error::Invalid { message: format!("line {}: {why}{hint}", index + 1) }
-        })
+            format!("line {}: {why}{hint}", index + 1)
+        };
+        let (definition, file) = checked.map_err(|mistake| Error::Invalid { message: describe(mistake) })?;
+        let steps = file.step.get_ref().iter().filter(|_| definition.format == Format::One);
+        Ok(Self { warnings: steps.flat_map(FileStep::unfilled_fields).map(describe).collect(), secrets, ..definition })
     }
+}
+
+fn has_field(text: &str) -> bool {
+    let is_field = |rest: &str| ["input", "result", "run."].iter().any(|root| rest.trim_start().starts_with(root));
+    text.match_indices('{').any(|(at, _)| !text[..at].ends_with('$') && is_field(&text[at + 1..]))
 }
 
 impl File {
@@ -111,6 +126,8 @@ impl File {
             keep_for: read("keep_for", &self.keep_for, fields::duration)?,
             keep_bytes: read("keep_bytes", &self.keep_bytes, fields::bytes)?,
             steps: Vec::new(),
+            secrets: Secrets::default(),
+            warnings: Vec::new(),
         };
         // Validate the saga after adding each step or setting, so that an error can name the line
         // that caused it.
@@ -159,6 +176,18 @@ impl FileStep {
         let run = self.call(format, scope)?.ok_or_else(|| mistake(&self.name, "missing field `run`"))?;
         let undo = self.call(format, Scope { undone: Some(self.name.get_ref().trim()), ..scope })?;
         Ok(Action::Call { run, undo, deadline: read("deadline", &self.deadline, fields::duration)? })
+    }
+
+    /// Finds the fields in a step of format 1, which sends them as they are written.
+    fn unfilled_fields(&self) -> Vec<Mistake> {
+        let urls = [("run", &self.run), ("undo", &self.undo)]
+            .map(|(name, url)| (name, url.as_ref().filter(|url| has_field(url.get_ref())).map(Spanned::span)));
+        let headers = self.headers.as_ref().filter(|all| all.get_ref().values().any(|value| has_field(value)));
+        let why = "its field is sent as it is written; fields need `format = 2` at the top of the file";
+        let describe = |(name, at): (_, Option<_>)| {
+            Some(Mistake { at: at?, why: format!("step `{}`, `{name}`: {why}", self.name.get_ref()) })
+        };
+        urls.into_iter().chain([("headers", headers.map(Spanned::span))]).filter_map(describe).collect()
     }
 
     fn keeps_result(&self) -> bool {
@@ -239,8 +268,8 @@ impl FileStep {
             Some(_) => ("undo", "undo_", &self.undo, &self.undo_method, &self.undo_body, &self.undo_done, &None),
         };
         let target = read(name, target, |text| match format {
-            Format::One => Target::parse(Text(vec![Piece::Literal(fields::expand(text, scope.variable)?)])),
-            Format::Two => Target::parse(Text::checked(text.trim(), scope)?),
+            Format::One => Target::parse(text, Text(vec![Piece::Literal(fields::expand(text, scope.variable)?)])),
+            Format::Two => Target::parse(text, Text::checked(text.trim(), scope)?),
         })?;
         let Some(target) = target else { return Ok(None) };
         let method = read(&format!("{prefix}method"), method, fields::method)?.unwrap_or(Method::POST);

@@ -31,6 +31,10 @@ fn targets_are_shown_without_their_query() {
 fn braces_are_literal_in_format_1() {
     let definition = parse(1, "run = 'http://bank/{input.id}'").unwrap();
     assert_eq!(definition.calls().next().unwrap().target.path.0, [Piece::Literal("/{input.id}".to_owned())]);
+    assert!(matches!(definition.warnings(), [only] if only.starts_with("line 3") && only.contains("`format = 2`")));
+    for (format, step) in [(2, "run = 'a:/{input.id}'"), (1, "run = 'a:/{x}/${KEY}'")] {
+        assert!(parse(format, step).unwrap().warnings().is_empty(), "{step}");
+    }
 }
 
 #[test]
@@ -46,6 +50,7 @@ fn refusals_name_the_line_and_the_cause() {
         ("run = 'http://bank:99999/pay'", "port"),
         ("run = 'http://me:secret@bank/pay'", "Authorization"),
         ("run = 'a~b:/pay'", "~"),
+        ("run = '${KEY}~:/pay'", "~"),
         ("run = 'a:/b', undo = 'a: /b'", "`undo`"),
         ("run = 'http://${BANK}/pay'", "BANK, which is not set"),
         ("run = 'a:/b', within = '0s'", "`within`"),

@@ -12,6 +12,7 @@ mod fields;
 mod file;
 mod metrics;
 mod saga;
+mod secrets;
 mod target;
 mod template;
 

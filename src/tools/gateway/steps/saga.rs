@@ -51,8 +51,10 @@ fn add(saga: HttpSaga, name: &str, call: Arc<Call>, undo: Option<Arc<Call>>) -> 
         }
     };
     let Some(call) = undo else { return saga.step_without_undo(name, run) };
-    saga.step(name, run, move |caller: Arc<Caller>, step: Step, data: Data| {
+    let needs_result = call.needs_result_of(name);
+    let saga = saga.step(name, run, move |caller: Arc<Caller>, step: Step, data: Data| {
         let call = call.clone();
         async move { caller.attempt(&call, &step, &data).await.map(drop) }
-    })
+    });
+    if needs_result { saga.undo_needs_result() } else { saga }
 }

@@ -8,12 +8,20 @@ use http::uri::{PathAndQuery, Scheme};
 
 use super::template::{Piece, Text, Values};
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(super) struct Target {
     pub origin: Origin,
     /// The path and the query. Template fields are allowed only here, so a run's data can't choose
     /// the host.
     pub path: Text,
+    /// The text in the file, without its query.
+    written: String,
+}
+
+impl PartialEq for Target {
+    fn eq(&self, other: &Self) -> bool {
+        self.origin == other.origin && self.path == other.path
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +37,7 @@ const LOCATION_BYTES_MAX: usize = 2048;
 
 impl Target {
     /// Parses a step's `run` or `undo`. Errors don't quote the text, which may contain a secret.
-    pub(super) fn parse(Text(mut pieces): Text) -> Result<Self, String> {
+    pub(super) fn parse(written: &str, Text(mut pieces): Text) -> Result<Self, String> {
         let text = sample(&Text(pieces.clone()));
         let has_fields = pieces.len() > 1 || matches!(pieces[..], [Piece::Field(_)]);
         let misplaced = "a field is allowed only in the path or the query, after the host's slash";
@@ -43,7 +51,8 @@ impl Target {
                 (url(&text)?, text.len() - rest.len() + rest.find(['/', '?', '#']).unwrap_or(rest.len()))
             }
             (false, None) => {
-                ringfence_patterns::check_name(before).map_err(|error| error.to_string())?;
+                ringfence_patterns::check_name(before)
+                    .map_err(|error| error.to_string().replace(&format!("{before:?}"), "of the service"))?;
                 format!("/{after}")
                     .parse::<PathAndQuery>()
                     .map_err(|error| format!("the path is not valid: {error}"))?;
@@ -57,7 +66,9 @@ impl Target {
             }
             _ => return Err(misplaced.to_owned()),
         }
-        Ok(Self { origin, path: Text(pieces) })
+        // A question mark between braces belongs to a field.
+        let query = written.match_indices('?').map(|(at, _)| &written[..at]).find(|it| it.rfind('{') <= it.rfind('}'));
+        Ok(Self { origin, path: Text(pieces), written: query.unwrap_or(written).trim().to_owned() })
     }
 
     /// The path and the query for one run.
@@ -130,15 +141,11 @@ pub(super) fn resolve(called: &Uri, location: &str) -> Result<String, &'static s
     path.parse::<PathAndQuery>().map(|_| path).map_err(|_| INVALID)
 }
 
-/// Omits the query string, because errors are stored in the cluster, and queries often carry API
-/// keys.
+/// Shows neither variables' values nor the query, because errors are stored in the cluster, and
+/// both often carry API keys.
 impl fmt::Display for Target {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ok(path) = self.path.join(|field| Ok::<_, Infallible>(field.to_string()));
-        match &self.origin {
-            Origin::Url(origin) => write!(out, "{origin}{}", without_query(&path)),
-            Origin::Service(name) => write!(out, "{name}:{}", without_query(&path)),
-        }
+        out.write_str(&self.written)
     }
 }
 
@@ -150,7 +157,7 @@ mod tests {
     #[test]
     fn a_value_cannot_escape_its_url_segment() {
         let scope = Scope { variable: &|_| None, earlier: &[], undone: None };
-        let target = Target::parse(Text::parse("http://bank/a/{input}/pay?for={input}", scope).unwrap()).unwrap();
+        let target = Target::parse("", Text::parse("http://bank/a/{input}/pay?for={input}", scope).unwrap()).unwrap();
         let path = |input: &str| {
             let data = format!(r#"{{"input":{input}}}"#);
             target.path(&Values { id: "", key: "", data: serde_json::from_str(&data).unwrap() })
@@ -158,6 +165,20 @@ mod tests {
         assert_eq!(path(r#""../ä?#&""#).unwrap(), "/a/..%2F%C3%A4%3F%23%26/pay?for=..%2F%C3%A4%3F%23%26");
         for input in [r#""""#, r#"".""#, r#""..""#, "null", "[1]"] {
             assert!(path(input).is_err(), "{input}");
+        }
+    }
+
+    #[test]
+    fn a_missing_optional_field_removes_its_parameter_but_no_part_of_the_path() {
+        let scope = Scope { variable: &|_| None, earlier: &[], undone: None };
+        let values = Values { id: "", key: "", data: serde_json::from_str(r#"{"input":{"a":"","n":null}}"#).unwrap() };
+        for (written, path) in [
+            ("s:/p?b={input.b?}&a={input.a?}&n={input.n?}&c=x{input.c?}", Some("/p?a=&c=x")),
+            ("s:/{input.b?a b}?b={input.b?}", Some("/a%20b")),
+            ("s:/p/{input.b?}", None),
+        ] {
+            let target = Target::parse(written, Text::parse(written, scope).unwrap()).unwrap();
+            assert_eq!(target.path(&values).ok().as_deref(), path, "{written}");
         }
     }
 

@@ -46,6 +46,8 @@ pub(super) enum Field {
     Key,
     /// The names and indexes that lead to a value in the run's data.
     Path(Vec<String>),
+    /// A path that may lead to nothing, and the default as JSON.
+    Optional(Vec<String>, Option<String>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -67,6 +69,22 @@ pub(super) enum Json {
 
 impl Field {
     fn parse(written: &str, scope: Scope<'_>) -> Result<Self, String> {
+        let Some((name, default)) = written.split_once('?') else { return Self::required(written, scope) };
+        // Many languages write `a ?? b`.
+        let default = match default.strip_prefix('?').unwrap_or(default).trim() {
+            "" => None,
+            text if text.contains('{') => return Err(format!("the default of {{{name}}} can't contain braces")),
+            json if serde_json::from_str::<&RawValue>(json).is_ok() => Some(json.to_owned()),
+            text if text.starts_with('.') => return Err(format!("{{{written}}}: write one ? after the last name")),
+            text => Some(quoted(values::bare(text))),
+        };
+        Ok(match Self::required(name.trim(), scope)? {
+            Self::Path(path) => Self::Optional(path, default),
+            always_there => always_there,
+        })
+    }
+
+    fn required(written: &str, scope: Scope<'_>) -> Result<Self, String> {
         let (root, rest) = written.split_once('.').unwrap_or((written, ""));
         let (start, rest) = match (root, rest, scope.undone) {
             _ if written.ends_with('.') || written.contains("..") => {
@@ -95,21 +113,25 @@ impl Field {
         Ok(Self::Path(path.map(str::to_owned).collect()))
     }
 
-    /// The value as JSON.
-    fn json(&self, values: &Values<'_>) -> Result<String, String> {
+    /// The value as JSON, or `None` if the field is left out.
+    fn json(&self, values: &Values<'_>) -> Result<Option<String>, String> {
+        let at = |path: &[String]| find(values.data, path).map(|value| value.get().to_owned());
         match self {
-            Self::Id => Ok(quoted(values.id)),
-            Self::Key => Ok(quoted(values.key)),
-            Self::Path(path) => match find(values.data, path) {
-                Some(value) => Ok(value.get().to_owned()),
-                None => Err(format!("the run has no {self}")),
-            },
+            Self::Id => Ok(Some(quoted(values.id))),
+            Self::Key => Ok(Some(quoted(values.key))),
+            Self::Path(path) => at(path).map(Some).ok_or_else(|| format!("the run has no {self}")),
+            Self::Optional(path, default) => {
+                // The question mark may be a part of the name, as in Ruby's `paid?`.
+                let mut marked = path.clone();
+                marked.last_mut().into_iter().for_each(|name| name.push('?'));
+                Ok(at(&marked).or_else(|| at(path).filter(|json| json != "null")).or_else(|| default.clone()))
+            }
         }
     }
 
-    fn text(&self, values: &Values<'_>) -> Result<String, String> {
-        plain(&self.json(values)?)
-            .map_err(|kind| format!("{self} is {kind}, which can't be inserted into a text or URL"))
+    fn text(&self, values: &Values<'_>) -> Result<Option<String>, String> {
+        let text = self.json(values)?.as_deref().map(plain).transpose();
+        text.map_err(|kind| format!("{self} is {kind}, which can't be inserted into a text or URL"))
     }
 
     fn is_result_of(&self, step: &str) -> bool {
@@ -123,6 +145,7 @@ impl fmt::Display for Field {
             Self::Id => out.write_str("{run.id}"),
             Self::Key => out.write_str("{run.key}"),
             Self::Path(path) => write!(out, "{{{}}}", path.join(".")),
+            Self::Optional(path, _) => write!(out, "{{{}?}}", path.join(".")),
         }
     }
 }
@@ -147,6 +170,10 @@ fn plain(json: &str) -> Result<String, &'static str> {
         Some(b'n') => Err("null"),
         _ => Ok(json.to_owned()),
     }
+}
+
+fn joined(parts: impl Iterator<Item = Result<Option<String>, String>>, separator: &str) -> Result<String, String> {
+    Ok(parts.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?.join(separator))
 }
 
 fn quoted(text: &str) -> String {
@@ -204,8 +231,15 @@ impl Text {
         self.0.iter().map(text).collect()
     }
 
+    /// Renders a path and query, without the parameters whose value is left out.
     pub(super) fn as_url(&self, values: &Values<'_>) -> Result<String, String> {
-        self.join(|field| field.text(values).map(|text| url_encoded(&text)))
+        // A blank marks each field that is left out. Neither a URL nor an encoded value has one.
+        let url = self
+            .join(|field| field.text(values).map(|text| text.as_deref().map_or_else(|| " ".to_owned(), url_encoded)))?;
+        let Some((path, query)) = url.split_once('?') else { return Ok(url.replace(' ', "")) };
+        let kept: Vec<_> =
+            query.split('&').filter(|pair| pair.split_once('=').map_or(*pair, |it| it.1) != " ").collect();
+        Ok(if kept.is_empty() { path.to_owned() } else { format!("{path}?{}", kept.join("&")) }.replace(' ', ""))
     }
 
     pub(super) fn needs_result_of(&self, step: &str) -> bool {
@@ -242,20 +276,25 @@ impl Json {
     /// Renders the template as JSON. A string that consists of a single field becomes that field's
     /// value, and keeps its JSON type.
     pub(super) fn as_json(&self, values: &Values<'_>) -> Result<String, String> {
-        Ok(match self {
+        Ok(self.render(values)?.unwrap_or_else(|| "null".to_owned()))
+    }
+
+    /// Returns `None` for a single field that is left out.
+    fn render(&self, values: &Values<'_>) -> Result<Option<String>, String> {
+        Ok(Some(match self {
             Self::Literal(json) => json.clone(),
             Self::Text(text) => match &text.0[..] {
-                [Piece::Field(field)] => field.json(values)?,
-                _ => quoted(&text.join(|field| field.text(values))?),
+                [Piece::Field(field)] => return field.json(values),
+                _ => quoted(&text.join(|field| field.text(values).map(Option::unwrap_or_default))?),
             },
-            Self::List(items) => {
-                format!("[{}]", items.iter().map(|item| item.as_json(values)).collect::<Result<Vec<_>, _>>()?.join(","))
-            }
+            Self::List(items) => format!("[{}]", joined(items.iter().map(|item| item.render(values)), ",")?),
             Self::Object(entries) => {
-                let entry = |(name, value): &(String, Self)| Ok(format!("{}:{}", quoted(name), value.as_json(values)?));
-                format!("{{{}}}", entries.iter().map(entry).collect::<Result<Vec<_>, String>>()?.join(","))
+                let entry = |(name, value): &(String, Self)| {
+                    Ok(value.render(values)?.map(|json| format!("{}:{json}", quoted(name))))
+                };
+                format!("{{{}}}", joined(entries.iter().map(entry), ",")?)
             }
-        })
+        }))
     }
 
     /// The entries, if this is a table of plain values.
@@ -266,10 +305,11 @@ impl Json {
 
     pub(super) fn as_form(&self, values: &Values<'_>) -> Result<String, String> {
         let entry = |(name, value): &(String, Self)| {
-            let text = plain(&value.as_json(values)?).map_err(|kind| format!("`{name}` of the form is {kind}"))?;
-            Ok(format!("{}={}", url_encoded(name), url_encoded(&text)))
+            let Some(json) = value.render(values)? else { return Ok(None) };
+            let text = plain(&json).map_err(|kind| format!("`{name}` of the form is {kind}"))?;
+            Ok(Some(format!("{}={}", url_encoded(name), url_encoded(&text))))
         };
-        Ok(self.form().unwrap_or_default().iter().map(entry).collect::<Result<Vec<_>, String>>()?.join("&"))
+        joined(self.form().unwrap_or_default().iter().map(entry), "&")
     }
 
     pub(super) fn needs_result_of(&self, step: &str) -> bool {
@@ -303,6 +343,18 @@ mod tests {
         assert_eq!(form, "a=a%22%2Fb%3Fc%3D%7Brun.id%7D%26%24%7BKEY%7D&b=%7B%7Bk%7D%7D%207-1.10&c=2");
         let (json, _) = body("a = ['{input.items.0}', '{results.v1}', '{results.v1.pay.id}']").unwrap();
         assert_eq!(json, r#"{"a":[{"n":12345678901234567890123},null,1.10]}"#);
+    }
+
+    #[test]
+    fn an_optional_field_is_left_out_or_gets_its_default() {
+        let (json, form) =
+            body("a = '{input.x.y?}'\nb = '{result.id?}'\nc = '{input.x?0}'\nd = '<{input.x?}>'").unwrap();
+        assert_eq!([json, form], [r#"{"b":1.10,"c":0,"d":"<>"}"#, "b=1.10&c=0&d=%3C%3E"]);
+        let (json, _) =
+            body(r#"a = ['{input.x?}', '{results.v1 ?? none}', '{input.x?"0"}', '{input.x?null}']"#).unwrap();
+        assert_eq!(json, r#"{"a":["none","0",null]}"#);
+        assert!(body("a = '{input.x?.y}'").unwrap_err().contains("after the last name"));
+        assert!(body("a = '{input.x?${KEY}}'").unwrap_err().contains("braces"));
     }
 
     #[test]

@@ -1,204 +1,207 @@
-//! Calls a step or its undo once, and stores the result.
+//! Calls a step or its undo once, attends to the run during the call, and stores the answer.
 
-use std::time::Duration;
+use std::{future::pending, time::Duration};
 
-use ringfence_client::Txn;
-use tokio::time::{Instant, sleep, timeout};
+use futures::{FutureExt as _, future::OptionFuture};
+use ringfence_client::{Error as ClientError, KeyValue, Revision, Txn};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 use tracing::Instrument as _;
 
 use super::run::Driver;
 use crate::{
-    error::Result,
+    error::{Error, Result},
     saga::{
+        engine::{Engine, RETRY_PAUSE},
         inbox::Kind,
-        record::{Record, RunState, Stuck},
+        record::{Action, Answer, Ask, Event, Record},
         report::Report,
-        settings::{StepKind, StepSettings},
         step::{Setback, Step, StepError},
         trace,
-        wait::{Wait, WaitKind, later, now_ms, time_until},
+        wait::WaitKind,
     },
-    task::{backoff, catch_panic},
+    task::catch_panic,
 };
 
-/// The longest pause that a service may request. A service that asks for more has probably used the
-/// wrong unit.
-const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// Polling skips the first steps of the backoff and starts at this step, a pause of 0.8 s. The
-/// pause doubles from there.
-const POLLS_FROM: u32 = 4;
-const POLL_PAUSE_MAX: Duration = Duration::from_secs(60);
-/// The shortest pause between polls, even if a service requests none.
-const POLL_PAUSE_MIN: Duration = Duration::from_millis(200);
+/// How long a share that is being handed over waits for a call. A longer call goes on under its own
+/// lock, which costs three writes. Its driver then looks for requests at this interval.
+const HAND_OVER_PATIENCE: Duration = Duration::from_millis(250);
+
+/// A call that a driver has begun.
+struct Call {
+    began: Instant,
+    /// The answer and the call's duration, once the call has ended.
+    answer: watch::Receiver<Option<(Answer, Duration)>>,
+    /// The revision of the record that a write of the answer has tried to replace. If the record
+    /// has changed since, that write was applied, although it seemed to fail.
+    answered_at: Option<Revision>,
+}
 
 impl Driver<'_> {
-    /// Finds the record's step in this worker's definition.
-    pub(super) fn index_of(&self, record: &Record) -> Result<usize, String> {
-        let settings = &self.engine.settings;
-        if !record.by_name && !settings.step_names().eq(&record.steps) {
-            let now = settings.step_names().cloned().collect::<Vec<_>>().join(", ");
-            let began = record.steps.join(", ");
-            return Err(format!("the steps changed without a new version: the run has {began}; the worker has {now}"));
-        }
-        let index = settings.step_names().position(|name| name == record.step());
-        index.ok_or_else(|| format!("the steps changed: the worker has no step {:?}", record.step()))
-    }
-
     /// Makes one attempt at the current step, or ends the step's wait. Then stores the result.
     pub(super) async fn execute(&mut self, mut record: Record) -> Result<()> {
-        let index = match self.index_of(&record) {
-            Ok(index) => index,
-            Err(why) => {
-                record.park(Stuck::Changed, &why);
-                return self.save(record, Txn::new()).await.map(drop);
-            }
-        };
-        let step = &self.engine.settings.steps[index];
-        if record.state == RunState::Running && matches!(step.kind, StepKind::Pause(_) | StepKind::Signal(_)) {
-            return self.end_wait(record, step.kind).await;
+        if record.wait.is_some_and(|wait| wait.kind == WaitKind::Signal) {
+            return self.end_wait(record).await;
         }
-        if deadline_ms(step, &record).is_some_and(|end_ms| end_ms <= now_ms()) {
-            let last = record.error.as_ref().map(|error| format!("; the last attempt: {error}")).unwrap_or_default();
-            record.refuse("timeout", &format!("the step was not done by its deadline{last}"));
-            self.paused_until = None;
-            return self.save(record, Txn::new()).await.map(drop);
+        if !self.is_unsent() {
+            record = self.after(record, Event::Due);
+        }
+        if !record.calling {
+            return self.advance(record, Txn::new()).await.map(drop);
         }
         if record.is_suspect() {
             // Runs that are suspected of crashing workers execute one at a time. Give up this run's
             // slot while waiting for its turn, because the suspect ahead of it may need the slot.
             self.slot = None;
         }
-        let Some(_pass) = self.unless_interrupted(self.engine.isolation.enter(record.is_suspect())).await else {
+        let engine = self.engine;
+        let Some(_pass) = self.unless_interrupted(engine.isolation.enter(record.is_suspect())).await else {
             return Ok(());
         };
-        if record.is_suspect()
-            && !(self.take_slot().await && self.save(Record { marked: true, ..record.clone() }, Txn::new()).await?)
-        {
+        let is_announced =
+            self.take_slot().await && (self.is_unsent() || self.advance(record.clone(), Txn::new()).await?);
+        if !is_announced || self.share.is_leaving() || self.tray.get(Kind::Ask, &self.id).is_some() {
             return Ok(());
         }
-        let _busy = self.engine.tally(self.share.number()).busy();
-        (record.marked, record.wait) = (false, None);
-        let requested = tokio::select! {
-            biased;
-            requested = self.attempt(index, &mut record) => requested,
-            () = self.interrupted() => None,
-        };
-        self.schedule(step, &mut record, requested);
-        self.save(record, Txn::new()).await.map(drop)
-    }
-
-    /// Schedules the next attempt. `requested` is the pause that the service requested, if any.
-    fn schedule(&mut self, step: &StepSettings, record: &mut Record, requested: Option<Duration>) {
-        let (seed, requested) =
-            (self.share.session().id() ^ self.revision, requested.map(|pause| pause.min(REQUESTED_PAUSE_MAX)));
-        let (pause, kind) = match (&record.pending, record.failures) {
-            (None, 0) => return self.paused_until = None,
-            (Some(pending), 0) => {
-                let usual = backoff(pending.polls.saturating_add(POLLS_FROM), POLL_PAUSE_MAX, seed);
-                (requested.unwrap_or(usual).max(POLL_PAUSE_MIN), Some(WaitKind::Service))
-            }
-            (_, failures) => {
-                let usual = backoff(failures, self.engine.settings.pause_max, seed);
-                (requested.unwrap_or_default().max(usual), requested.map(|_| WaitKind::Retry))
-            }
-        };
-        let pause = deadline_ms(step, record).map_or(pause, |end_ms| pause.min(time_until(end_ms)));
-        // Store the wait in the record, so that the run's next owner honours it too. Do this only
-        // in format 2 (`with_results`). A run in format 1 may move to a worker of an older release,
-        // which doesn't understand stored waits.
-        let kind = kind.filter(|_| record.has_results && !record.is_parked());
-        record.wait = kind.map(|kind| Wait { kind, until_ms: Some(later(now_ms(), pause)) });
-        self.paused_until = kind.is_none().then(|| Instant::now() + pause);
-    }
-
-    /// Waits until a running attempt must be dropped: an operator's request has arrived, or the
-    /// worker is stopping and its grace period is over. Handing the share over to another worker
-    /// doesn't interrupt running attempts.
-    async fn interrupted(&self) {
-        let requested = async {
-            while self.tray.get(Kind::Ask, &self.id).is_none() {
-                self.wakeup.notified().await;
-            }
-        };
-        let stopped = async {
-            let _ = self.engine.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
-            sleep(self.engine.settings.grace).await;
-            let (saga, id) = (&self.keys.name, &self.id);
-            tracing::warn!(saga, id, "a call exceeded the grace period and is dropped; the next worker repeats it");
+        self.unsent = None;
+        let _busy = engine.tally(self.share.number()).busy();
+        let step = record.attempt(&self.keys.name, &self.id, self.share.token());
+        let (began, (sender, answer)) = (Instant::now(), watch::channel(None));
+        let call = async {
+            let answer = attempt(engine, &step, &record).await;
+            sender.send_replace(Some((answer, began.elapsed())));
+            pending().await
         };
         tokio::select! {
             biased;
-            () = requested => {}
-            () = stopped => {}
+            never = call => never,
+            attended = self.attend(Call { began, answer, answered_at: None }) => attended,
         }
     }
 
-    /// Calls the application's step or undo, and applies the result to the record. Returns the
-    /// pause that the step requested, if any. Cancel safe.
-    pub(super) async fn attempt(&self, index: usize, record: &mut Record) -> Option<Duration> {
-        let (saga, settings) = (&self.keys.name, &self.engine.settings.steps[index]);
-        let within = deadline_ms(settings, record).map_or(settings.within, |end| settings.within.min(time_until(end)));
-        let (step, began) = (Step::new(saga, &self.id, record, self.share.token()), Instant::now());
-        let undo = step.is_undo();
-        let span = tracing::info_span!("step", saga, id = self.id, step = step.name(), undo, trace = record.trace);
-        let call = async {
-            match self.engine.steps.call(index, step.clone(), &record.data)? {
-                Ok(attempt) => Some(Ok(attempt.await)),
-                Err(misfit) => Some(Err(misfit)),
+    /// Serves the run until the call's answer is stored, or an operator has given the call up. The
+    /// call goes on during an outage of the cluster.
+    async fn attend(&mut self, mut call: Call) -> Result<()> {
+        loop {
+            match self.attend_once(&mut call).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) => {
+                    let is_lost = matches!(error, Error::Client(ClientError::NotHeld { .. }));
+                    if is_lost || !error.is_transient() || (self.share.is_leaving() && call.answer.borrow().is_some()) {
+                        return Err(error);
+                    }
+                    self.engine.report(error);
+                    self.is_unsure = true;
+                    sleep(RETRY_PAUSE / 2).await;
+                }
             }
+        }
+    }
+
+    /// Handles the next event during a call. Returns true if the call is dealt with.
+    async fn attend_once(&mut self, call: &mut Call) -> Result<bool> {
+        if self.is_unsure {
+            self.reload().boxed().await?;
+        }
+        if call.answered_at.take().is_some_and(|revision| revision != self.revision) {
+            return Ok(true);
+        }
+        if self.borrowed().is_some() {
+            self.needs_share = None;
+        }
+        let is_owner = self.needs_share.is_some() || self.borrowed().is_some();
+        let Some(record) = self.record.clone().filter(|record| record.calling && is_owner) else { return Ok(true) };
+        let answer = call.answer.borrow().clone();
+        if let Some(request) = self.urgent_request(&record, answer.is_some()) {
+            return self.answer(request).boxed().await.map(|()| false);
+        }
+        if let Some((answer, took)) = answer {
+            call.answered_at = Some(self.revision);
+            return self.advance(self.after(record, Event::Answered(answer, took)), Txn::new()).boxed().await;
+        }
+        let overdue = record.overdue_after(&self.engine.settings);
+        let overdue = OptionFuture::from(overdue.map(|time| sleep(time.saturating_sub(call.began.elapsed()))));
+        let event = tokio::select! {
+            biased;
+            _ = call.answer.changed() => return Ok(false),
+            () = self.wakeup.notified() => return Ok(false),
+            Some(()) = overdue => Some(Event::Overdue),
+            () = self.share.leaving().then(|()| sleep(HAND_OVER_PATIENCE)) => None,
         };
-        let call = catch_panic(trace::scope(step.traceparent().to_owned(), call).instrument(span));
-        let ended = timeout(within, call).await;
-        record.clear_suspicion();
-        let answer = match ended {
-            Ok(Ok(Some(Ok(answer)))) => answer,
-            Ok(Ok(Some(Err(why)))) => {
-                record.park(Stuck::Changed, &format!("the data no longer fits the saga's type: {why}"));
-                return None;
-            }
-            // The step has no undo.
-            Ok(Ok(None)) => {
-                record.advance();
-                return None;
-            }
-            Ok(Err(panic)) => Err(StepError::retry(format!("the step panicked: {panic}"))),
-            Err(_) => Err(StepError::retry(format!("the step did not end within {within:?}"))),
+        let event = match event {
+            Some(event) => event,
+            None if record.lent.is_some() => return Ok(false),
+            None => self.lock_call().boxed().await?,
         };
-        let (why, requested) = answer.as_ref().err().map(|error| (error.to_string(), error.pause)).unzip();
-        let outcome = match answer {
-            Ok(data) => {
-                record.succeed("done", data);
-                "done"
-            }
-            Err(StepError { setback: Setback::Refused, why, .. }) if !undo => {
-                record.refuse("refused", &why);
-                record.declined = record.has_results;
-                "refused"
-            }
-            Err(StepError { setback: Setback::Pending, why: note, .. }) if record.has_results => {
-                record.accept(note);
-                "pending"
-            }
-            Err(StepError { why, .. }) => {
-                record.fail(&why);
-                "failed"
-            }
+        self.save(self.after(record, event), Txn::new()).boxed().await.map(|_| false)
+    }
+
+    /// Returns the operator's request, unless it should wait for the call's answer to be stored.
+    fn urgent_request(&self, record: &Record, is_answered: bool) -> Option<KeyValue> {
+        let request = self.tray.get(Kind::Ask, &self.id)?;
+        let is_urgent = match Ask::decode(&request) {
+            // The request may have overwritten a cancellation.
+            _ if request.version > 1 && is_answered => true,
+            Ok(ask) if is_answered => ask.cancels(record),
+            // A worker that leaves makes no further attempt. The retry is for its successor.
+            Ok(ask) => ask.action != Action::Retry || !self.share.is_leaving(),
+            Err(_) => true,
         };
-        let (why, parent) = (why.filter(|_| outcome != "pending"), &trace::traceparent(&record.trace, &self.id));
-        self.engine.observe(Report::Attempt {
-            step: &step,
-            took: began.elapsed(),
-            outcome,
-            why: why.as_deref(),
-            parent,
-        });
-        requested.flatten()
+        is_urgent.then_some(request)
+    }
+
+    /// Takes the lock under which this worker keeps the run after it has given up the share.
+    async fn lock_call(&mut self) -> Result<Event<'static>> {
+        let lock = self.engine.client.lock(self.call_lock()).shared().session(self.share.session());
+        let guard = match self.call_guard.take() {
+            Some(guard) => guard,
+            None => Box::new(lock.try_acquire().await?),
+        };
+        Ok(Event::Lent(self.call_guard.insert(guard).token()))
     }
 }
 
-/// Returns the deadline of the run's current step. An undo has no deadline, because the run has no
-/// fallback if an undo times out.
-fn deadline_ms(step: &StepSettings, record: &Record) -> Option<u64> {
-    let is_at_step = record.state == RunState::Running && record.step() == step.name;
-    Some(later(record.step_ms.filter(|_| is_at_step)?, step.deadline?))
+/// Calls the application's step or undo, and reports the attempt. Cancel safe.
+pub(super) async fn attempt(engine: &Engine, step: &Step, record: &Record) -> Answer {
+    let index = match record.index_in(&engine.settings) {
+        Ok(index) => index,
+        Err(why) => return Answer::Misfit(why),
+    };
+    let (saga, id, undo) = (&engine.settings.keys.name, step.id(), step.is_undo());
+    let (within, began) = (engine.settings.steps[index].within, Instant::now());
+    let span = tracing::info_span!("step", saga, id, step = step.name(), undo, trace = record.trace);
+    let call = async {
+        match engine.steps.call(index, step.clone(), &record.data) {
+            Some(Ok(attempt)) => Answer::Returned(attempt.await),
+            Some(Err(why)) => Answer::Misfit(why.to_string()),
+            None => Answer::Returned(Ok(None)),
+        }
+    };
+    let call = catch_panic(trace::scope(step.traceparent().to_owned(), call).instrument(span));
+    let stopped = async {
+        let _ = engine.stopping.subscribe().wait_for(|is_stopping| *is_stopping).await;
+        sleep(engine.settings.grace).await;
+        tracing::warn!(saga, id, "a call exceeded the grace period and is dropped; the next worker repeats it");
+    };
+    let result = tokio::select! {
+        biased;
+        ended = timeout(within, call) => match ended {
+            Ok(Ok(Answer::Returned(result))) => result,
+            Ok(Ok(other)) => return other,
+            Ok(Err(panic)) => Err(StepError::retry(format!("the step panicked: {panic}"))),
+            Err(_) => Err(StepError::unanswered(format!("the step did not end within {within:?}"))),
+        },
+        () = stopped => return Answer::Dropped,
+    };
+    let (outcome, why) = match &result {
+        Ok(_) => ("done", None),
+        Err(error) if error.setback == Setback::Pending && record.has_results => ("pending", None),
+        Err(error) => (if error.is_refused() && !undo { "refused" } else { "failed" }, Some(error.why.as_str())),
+    };
+    let parent = &trace::traceparent(&record.trace, id);
+    engine.observe(Report::Attempt { step, took: began.elapsed(), outcome, why, parent });
+    Answer::Returned(result)
 }

@@ -3,7 +3,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ringfence_client::{Compare, KeyValue, Op, OpResult, Txn};
+use ringfence_client::{Compare, Error as ClientError, GetOptions, KeyValue, Op, OpResult, Txn};
 use tokio::time::Instant;
 
 use super::run::Driver;
@@ -14,40 +14,38 @@ use crate::{
         engine::RETRY_PAUSE,
         inbox::Kind,
         input::{self, Data},
-        record::{Ask, Record, RunState, Stuck},
+        record::{Ask, Event, Record, RunState, Stuck},
         report::Report,
-        settings::Settings,
         trace, unowned,
-        wait::now_ms,
     },
 };
+
+/// How many overwritten requests a worker searches for a cancellation. Each costs a read.
+const OVERWRITTEN_MAX: usize = 100;
 
 impl Driver<'_> {
     /// Turns the start request `new/ID` into a record. If a run with this id already exists, the
     /// request is only deleted.
     pub(super) async fn take(&mut self, request: KeyValue) -> Result<()> {
-        let (keys, id, settings) = (self.keys, &self.id, &self.engine.settings);
-        let mut record = Record { state: RunState::Running, started_ms: request.modified_wall_ms, ..Record::default() };
+        let (keys, id, input) = (self.keys, &self.id, self.read_input(&request.value));
         let mut create = Txn::new().when(Compare::absent(keys.run(id))).when(Compare::absent(keys.done(id)));
-        match self.read_input(&request.value) {
-            Ok(data) => begin(&mut record, settings, data),
-            Err(why) => {
-                begin(&mut record, settings, Data::default());
-                record.park(Stuck::Input, &why);
-                create = create.then(Op::put(keys.input(id), &request.value));
-            }
+        if input.is_err() {
+            create = create.then(Op::put(keys.input(id), &request.value));
         }
-        record.trace = trace::id_of(&request, input::traceparent_in(record.input()));
-        record.reserve(settings.room);
-        self.prepare_wait(&mut record);
+        let trace = trace::id_of(&request, input.as_deref().ok().and_then(input::traceparent_in));
+        let record = Record { trace, started_ms: request.modified_wall_ms, ..Record::default() };
+        let record = self.up_to_call(self.after(record, Event::Input(input)));
         #[cfg(madsim)]
-        ringfence_probes::plant!(EffectBeforeRecord if !record.is_parked() => self.attempt(0, &mut record).await);
+        ringfence_probes::plant!(EffectBeforeRecord if record.calling => {
+            super::attempts::attempt(self.engine, &record.attempt(&keys.name, id, self.share.token()), &record).await
+        });
         let txn = consuming(self.guarded(), &request).then(Op::txn(record.store(create, keys, id)));
         let answer = self.write(txn, &record).await?;
         if let Some(OpResult::Txn(created)) = answer.results.last() {
             self.tray.settle(Kind::New, &self.id, &request);
             if created.succeeded {
                 self.engine.observe(Report::Started);
+                self.unsent = record.calling.then_some(answer.revision);
                 self.stored(record, answer.revision);
             }
         }
@@ -67,17 +65,11 @@ impl Driver<'_> {
     /// Handles the operator's request in `ask/ID`.
     pub(super) async fn answer(&mut self, request: KeyValue) -> Result<()> {
         let stored = self.reload().await?.filter(|kv| Record::decode(kv).is_ok());
-        let (mut txn, saga) = (consuming(Txn::new(), &request), &self.keys.name);
-        match (Ask::decode(&request), self.record.clone(), stored) {
-            (Ok(ask), Some(mut record), _) => {
-                let (stuck, step) = (record.stuck, record.step().to_owned());
-                let (applies, action, reason) = (record.apply_request(&ask), ask.action, &ask.reason);
-                tracing::info!(saga, id = self.id, step, ?action, reason, applies, "an operator's request");
-                if applies && record.state == RunState::Running && matches!(stuck, Some(Stuck::Input | Stuck::Room)) {
-                    txn = self.prepare_retry(&mut record, txn).await?;
-                }
-                self.paused_until = None;
-                if !self.save(record, txn).await? {
+        let (txn, saga) = (consuming(Txn::new(), &request), &self.keys.name);
+        match (self.ask_in(&request).await?, self.record.clone(), stored) {
+            (_, Some(record), _) if record.lent != self.borrowed() => return Ok(()),
+            (Ok(ask), Some(record), _) if ask.applies_to(&record) => {
+                if !self.obey(&ask, record, txn).await? {
                     return Ok(());
                 }
             }
@@ -95,7 +87,7 @@ impl Driver<'_> {
                 return Ok(());
             }
             (ask, ..) => {
-                let why = ask.err().unwrap_or_else(|| "the run is not open".to_owned());
+                let why = ask.err().unwrap_or_else(|| "the run has moved on, or is not open".to_owned());
                 tracing::warn!(saga, id = self.id, why, "an operator's request is dropped");
                 if !self.share.session().kv().txn(self.fenced(txn)).await?.succeeded {
                     return Ok(());
@@ -106,34 +98,46 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// Prepares a stuck run for a retry: rereads its input, which an operator may have corrected,
-    /// and resizes the record for the current `room` setting.
-    async fn prepare_retry(&self, record: &mut Record, mut txn: Txn) -> Result<Txn> {
-        if record.stuck == Some(Stuck::Input) {
-            let key = self.keys.input(&self.id);
-            let input = self.engine.client.kv().get(&key).await?;
-            match input.ok_or_else(|| format!("{key} is missing")).and_then(|kv| self.read_input(&kv.value)) {
-                Ok(data) => {
-                    begin(record, &self.engine.settings, data);
-                    record.clear_trouble();
-                    txn = txn.then(Op::delete(key));
-                }
-                Err(why) => record.park(Stuck::Input, &why),
+    /// Decodes a request. If another program has written it over a cancellation, returns that
+    /// cancellation instead.
+    async fn ask_in(&self, request: &KeyValue) -> Result<Result<Ask, String>> {
+        let mut stored = Some(request.clone());
+        for _ in 0..OVERWRITTEN_MAX {
+            let (Some(kv), Some(record)) = (stored, &self.record) else { break };
+            match Ask::decode(&kv) {
+                Ok(ask) if ask.cancels(record) => return Ok(Ok(ask)),
+                _ if kv.version <= 1 => break,
+                _ => {}
             }
+            let before = GetOptions::key(&kv.key).at_revision(kv.mod_revision - 1);
+            stored = match self.engine.client.kv().get_with(before).await {
+                Err(ClientError::Compacted { .. }) => None,
+                read => read?.kvs.pop(),
+            };
         }
-        record.reserve(self.engine.settings.room);
-        Ok(txn)
+        Ok(Ask::decode(request))
     }
-}
 
-/// Initializes a run that hasn't begun its first step, with its input and this worker's definition.
-fn begin(record: &mut Record, settings: &Settings, input: Data) {
-    record.version = settings.version;
-    record.steps = settings.step_names().cloned().collect();
-    record.signals = settings.signals().cloned().collect();
-    (record.data, record.has_results) = (input, false);
-    record.convert(settings.has_results);
-    record.step_ms = settings.has_results.then(now_ms);
+    /// Applies a request, and returns whether the new record was stored.
+    async fn obey(&mut self, ask: &Ask, mut record: Record, mut txn: Txn) -> Result<bool> {
+        let (saga, Ask { action, reason, .. }) = (&self.keys.name, ask);
+        tracing::info!(saga, id = self.id, step = record.step(), ?action, reason, "an operator's request");
+        if self.is_unsent() {
+            record = self.after(record, Event::Unsent);
+        }
+        record = self.after(record, Event::Request(ask));
+        if record.state == RunState::Running && record.stuck == Some(Stuck::Input) {
+            // The operator may have corrected the input.
+            let key = self.keys.input(&self.id);
+            let stored = self.engine.client.kv().get(&key).await?;
+            let input = stored.ok_or_else(|| format!("{key} is missing")).and_then(|kv| self.read_input(&kv.value));
+            if input.is_ok() {
+                txn = txn.then(Op::delete(key));
+            }
+            record = self.after(record, Event::Input(input));
+        }
+        self.save(record, txn).await
+    }
 }
 
 /// Extends a transaction to delete a request, on the condition that the request hasn't changed

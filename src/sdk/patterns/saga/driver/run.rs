@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use futures::FutureExt as _;
-use ringfence_client::{Compare, KeyValue, Op, Revision, Txn, TxnResult};
+use ringfence_client::{Compare, KeyValue, LockGuard, Op, Revision, Token, Txn, TxnResult};
 use tokio::{
-    sync::{Notify, SemaphorePermit},
+    sync::{Notify, SemaphorePermit, watch},
     time::{Instant, sleep, sleep_until, timeout},
 };
 
@@ -19,10 +19,10 @@ use crate::{
         inbox::{Kind, Tray},
         input,
         keys::{Keys, found},
-        record::{Record, Stuck},
+        record::{Event, Facts, Record, Stuck},
         report::Report,
-        trace,
-        wait::{Wait, WaitKind},
+        trace, unowned,
+        wait::{Wait, WaitKind, now_ms},
     },
     shards::Share,
 };
@@ -73,10 +73,22 @@ pub(in crate::saga) struct Driver<'a> {
     /// `Some` until this driver has taken over a previous owner's record. The value is true if that
     /// owner handed the share over cleanly.
     inherited: Option<bool>,
+    /// The revision of a record that announces a call which this driver hasn't made yet.
+    pub(super) unsent: Option<Revision>,
+    /// The scheduler hands the share over when all its drivers have dropped this.
+    pub(super) needs_share: Option<watch::Receiver<()>>,
+    /// The lock under which this driver finishes its call after the hand-over.
+    pub(super) call_guard: Option<Box<LockGuard>>,
 }
 
 impl<'a> Driver<'a> {
-    pub(in crate::saga) fn new(engine: &'a Engine, share: &'a Share, id: String, wakeup: Arc<Notify>) -> Self {
+    pub(in crate::saga) fn new(
+        engine: &'a Engine,
+        share: &'a Share,
+        id: String,
+        wakeup: Arc<Notify>,
+        needs_share: watch::Receiver<()>,
+    ) -> Self {
         Self {
             engine,
             keys: &engine.settings.keys,
@@ -91,6 +103,9 @@ impl<'a> Driver<'a> {
             slot: None,
             admission: None,
             inherited: None,
+            unsent: None,
+            needs_share: Some(needs_share),
+            call_guard: None,
         }
     }
 
@@ -127,6 +142,10 @@ impl<'a> Driver<'a> {
             }
             self.admission = None;
         }
+        if let Some(record) = self.record.clone().filter(|_| self.is_unsent()) {
+            // If this fails, the next owner assumes that the call was made, which is safe.
+            let _ = self.save(self.after(record, Event::Unsent), Txn::new()).boxed().await;
+        }
         if self.revision == 0 && !self.share.is_leaving() && self.tray.has_signals(&self.id) {
             self.drop_stray_signals().boxed().await;
         }
@@ -151,6 +170,9 @@ impl<'a> Driver<'a> {
     async fn turn(&mut self) -> Result<()> {
         if self.is_unsure {
             return self.reload().boxed().await.map(drop);
+        }
+        if let Some(record) = self.record.as_ref().filter(|record| record.lent.is_some()) {
+            return self.wait_for_return(record.clone()).boxed().await;
         }
         if let Some(request) = self.tray.get(Kind::New, &self.id) {
             if self.record.is_none() && !self.engine.is_newest() {
@@ -179,21 +201,73 @@ impl<'a> Driver<'a> {
 
     /// Takes over a previous owner's record. If that owner crashed, the driver records the takeover
     /// before it runs any step, because the step may crash this process too.
-    async fn inherit(&mut self, mut record: Record, was_clean: bool) -> Result<()> {
-        let is_mended = record.stuck == Some(Stuck::Changed) && self.index_of(&record).is_ok();
-        if is_mended {
-            record.clear_trouble();
-        }
-        if record.is_parked() {
+    async fn inherit(&mut self, record: Record, was_clean: bool) -> Result<()> {
+        let (was_parked, record) = (record.is_parked(), self.after(record, Event::Inherited { was_clean }));
+        if was_parked && record.is_parked() {
             self.log_stuck(&record);
-        } else if is_mended || !was_clean {
-            if !was_clean {
-                record.resume();
-            }
+        } else if was_parked || !was_clean {
             self.save(record, Txn::new()).await?;
         }
         self.inherited = None;
         Ok(())
+    }
+
+    /// Waits while the share's previous owner finishes the run's call, and takes the run over if
+    /// that owner has died.
+    async fn wait_for_return(&mut self, record: Record) -> Result<()> {
+        if unowned::is_lent(&self.engine.client, self.keys, &self.id, &record).await? {
+            self.rest(Some(Instant::now() + RETRY_PAUSE / 2)).await;
+            self.is_unsure = true;
+            return Ok(());
+        }
+        self.save(self.after(record, Event::Inherited { was_clean: false }), Txn::new()).await.map(drop)
+    }
+
+    pub(super) fn after(&self, record: Record, event: Event<'_>) -> Record {
+        let seed = self.share.session().id() ^ self.revision;
+        record.after(event, Facts { now_ms: now_ms(), seed, settings: Some(&self.engine.settings) })
+    }
+
+    /// Moves the run on to its next call, if that can follow at once. One write then both ends a
+    /// step and announces the next.
+    pub(super) fn up_to_call(&self, mut record: Record) -> Record {
+        while record.is_ready() && !self.share.is_leaving() {
+            record = self.after(record, Event::Due);
+        }
+        record
+    }
+
+    /// Stores the run's progress, unless a request has come that this worker hasn't seen. So a
+    /// lagging watch can't make the run pass a stored cancellation.
+    pub(super) async fn advance(&mut self, record: Record, txn: Txn) -> Result<bool> {
+        let seen = self.tray.get(Kind::Ask, &self.id).map_or(0, |request| request.mod_revision);
+        let record = self.up_to_call(record);
+        let is_calling = record.calling;
+        let is_stored =
+            self.save(record, txn.when(Compare::mod_revision(self.keys.ask(&self.id)).equals(seen))).await?;
+        self.unsent = (is_stored && is_calling).then_some(self.revision);
+        Ok(is_stored)
+    }
+
+    pub(super) fn is_unsent(&self) -> bool {
+        self.unsent == Some(self.revision)
+    }
+
+    pub(super) fn call_lock(&self) -> String {
+        self.keys.call(self.engine.settings.version, &self.id)
+    }
+
+    /// The token of the call's lock, if the run is lent to this driver.
+    pub(super) fn borrowed(&self) -> Option<Token> {
+        let token = self.call_guard.as_ref()?.token();
+        self.record.as_ref()?.lent.filter(|lent| *lent == token)
+    }
+
+    fn as_owner(&self, txn: Txn) -> Txn {
+        match self.borrowed() {
+            Some(token) => txn.when_holds(self.call_lock(), token),
+            None => txn.when_holds(self.share.lock(), self.share.token()),
+        }
     }
 
     /// Waits for the permits to start a new run. Returns false if the wait is interrupted, because
@@ -231,7 +305,7 @@ impl<'a> Driver<'a> {
     }
 
     pub(super) fn guarded(&self) -> Txn {
-        Txn::new().when_holds(self.share.lock(), self.share.token())
+        self.as_owner(Txn::new())
     }
 
     fn adopt(&mut self, stored: Option<&KeyValue>) {
@@ -245,11 +319,13 @@ impl<'a> Driver<'a> {
     }
 
     fn set_record(&mut self, record: Option<Record>) {
-        self.engine.tally(self.share.number()).note(&self.id, record.as_ref().and_then(|record| record.stuck));
+        if self.needs_share.is_some() {
+            self.engine.tally(self.share.number()).note(&self.id, record.as_ref().and_then(|record| record.stuck));
+        }
         self.record = record;
     }
 
-    /// Reads the record, and removes from the cache any requests that the cluster no longer has.
+    /// Reads the record, and brings the cached requests up to date.
     pub(super) async fn reload(&mut self) -> Result<Option<KeyValue>> {
         let cached = [Kind::New, Kind::Ask].map(|kind| (kind, self.tray.get(kind, &self.id)));
         let keys = [Keys::run, Keys::waiting, Keys::ask].map(|key| Op::get(key(self.keys, &self.id)));
@@ -259,6 +335,9 @@ impl<'a> Driver<'a> {
             return Err(ringfence_client::Error::NotHeld { token: self.share.token(), message }.into());
         }
         let [run, new, ask] = found(answer);
+        if let Some(ask) = &ask {
+            self.tray.remember_ask(&self.id, ask);
+        }
         for ((kind, cached), stored) in cached.into_iter().zip([new, ask]) {
             if let Some(cached) = cached.filter(|cached| stored.is_none_or(|kv| kv.mod_revision != cached.mod_revision))
             {
@@ -298,7 +377,7 @@ impl<'a> Driver<'a> {
     /// If that isn't enough, the driver keeps the step's result in memory and waits for space, so
     /// that the step isn't called again.
     pub(super) async fn save(&mut self, mut record: Record, txn: Txn) -> Result<bool> {
-        self.prepare_wait(&mut record);
+        self.paused_until = record.pause.take().map(|pause| Instant::now() + pause);
         let (txn, old_size, grown_size) = (self.fenced(txn), record.size, record.grown_size());
         record.size = grown_size;
         let answer = loop {
@@ -326,7 +405,7 @@ impl<'a> Driver<'a> {
         #[cfg(madsim)]
         ringfence_probes::plant!(RunWithoutGuard => return txn);
         let unchanged = Compare::mod_revision(self.keys.run(&self.id)).equals(self.revision);
-        txn.when_holds(self.share.lock(), self.share.token()).when(unchanged)
+        self.as_owner(txn).when(unchanged)
     }
 
     pub(super) fn stored(&mut self, record: Record, revision: Revision) {

@@ -2,18 +2,21 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `state` | defines the public types for a run's state |
 //! | `ask` | defines an operator's request |
 //! | `stored` | defines the records' fields, encoding and size |
-//! | `transitions` | applies steps, failures and requests to a record |
+//! | `event` | defines what can happen to a run |
+//! | `transitions` | computes a run's next record from an event, in one pure function |
 
 mod ask;
-mod state;
+mod event;
+#[cfg(test)]
+mod random_tests;
 mod stored;
 #[cfg(test)]
 mod tests;
 mod transitions;
 
+pub(super) use super::state::{Refusal, RunState, Stuck};
 pub(super) use ask::{Action, Ask};
-pub use state::{Refusal, RunState, Stuck};
-pub(super) use stored::{Ended, Record, STEP_NAME_BYTES_MAX, json};
+pub(super) use event::{Answer, Event, Facts};
+pub(super) use stored::{Ended, Record, json};

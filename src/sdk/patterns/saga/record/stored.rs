@@ -1,15 +1,20 @@
 //! The records of an open and of an ended run: their fields, their encoding and their size.
 
-use ringfence_client::{DeleteOptions, KeyValue, Op, Txn};
+use std::time::Duration;
+
+use ringfence_client::{DeleteOptions, KeyValue, Op, Token, Txn};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use super::state::{Refusal, RunState, Stuck};
 use crate::saga::{
     history::{self, HistoryEntry, is_default},
     input::{self, Data},
     keys::Keys,
     results,
+    settings::{STEP_NAME_BYTES_MAX, Settings, Undo},
+    state::{Refusal, RunState, Stuck},
+    step::{Effect, Step},
+    trace,
     wait::Wait,
 };
 
@@ -19,8 +24,8 @@ pub(super) const REASON_BYTES_MAX: usize = 256;
 /// Space reserved for the fields other than the data: two reasons, a step's name, counters and
 /// states. The history gets the space that these fields and the data leave unused.
 const RESERVED_BYTES: usize = 2 * REASON_BYTES_MAX + 2 * STEP_NAME_BYTES_MAX + 96;
-/// Maximum length of a step's name. It is small because every record of a run lists all steps.
-pub(in crate::saga) const STEP_NAME_BYTES_MAX: usize = 64;
+/// A run is suspected of crashing its workers after this many takeovers without progress.
+const RESUMED_SUSPECT: u32 = 3;
 
 /// The record of an ended run, stored under `done/ID`. It is always smaller than the `Record` that
 /// it replaces.
@@ -47,6 +52,14 @@ pub(in crate::saga) struct Ended {
 pub(in crate::saga) struct Pending {
     pub note: String,
     pub polls: u32,
+}
+
+/// The time that counts towards a step's deadline: its calls, and the planned pauses between them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::saga) struct Spent {
+    pub ms: u64,
+    /// The end of the present pause, which `ms` already includes.
+    pub until_ms: u64,
 }
 
 /// The record of a run that hasn't ended, stored under `run/SHARE/ID`. The manual describes the
@@ -79,6 +92,24 @@ pub(in crate::saga) struct Record {
     pub pending: Option<Pending>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub declined: bool,
+    /// A call may be under way. The flag is stored before each call.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub calling: bool,
+    /// What the current step's ended attempts may have done.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub effect: Effect,
+    /// The run is being undone, but must first learn the outcome of its current step.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaits: bool,
+    /// Takes the place of `pending` while `awaits` is set. A worker of an older release would
+    /// mistake `pending` for the undo's job.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub awaited: Option<Pending>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub spent: Spent,
+    /// The token of the lock under which the share's previous owner finishes its call.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lent: Option<Token>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub history: Vec<HistoryEntry>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -88,6 +119,9 @@ pub(in crate::saga) struct Record {
     /// field `room`.
     #[serde(skip)]
     pub size: usize,
+    /// The pause before the next attempt, if only the present owner observes it.
+    #[serde(skip)]
+    pub pause: Option<Duration>,
 }
 
 impl Record {
@@ -163,6 +197,74 @@ impl Record {
         self.steps.get(self.at).map_or("", String::as_str)
     }
 
+    /// Finds the current step in a worker's definition.
+    pub fn index_in(&self, settings: &Settings) -> Result<usize, String> {
+        if !self.by_name && !settings.step_names().eq(&self.steps) {
+            let now = settings.step_names().cloned().collect::<Vec<_>>().join(", ");
+            let began = self.steps.join(", ");
+            return Err(format!("the steps changed without a new version: the run has {began}; the worker has {now}"));
+        }
+        let index = settings.step_names().position(|name| name == self.step());
+        index.ok_or_else(|| format!("the steps changed: the worker has no step {:?}", self.step()))
+    }
+
+    /// Returns what the run is waiting for. Returns `None` if the run isn't waiting, or is parked.
+    pub fn waits(&self) -> Option<Wait> {
+        self.wait.filter(|_| !self.is_parked())
+    }
+
+    /// Whether the run is parked: it makes no progress until an operator acts.
+    pub fn is_parked(&self) -> bool {
+        self.stuck.is_some_and(|stuck| stuck != Stuck::Failing)
+    }
+
+    pub fn is_suspect(&self) -> bool {
+        self.resumed >= RESUMED_SUSPECT
+    }
+
+    /// Whether the run can go on at once.
+    pub fn is_ready(&self) -> bool {
+        let is_held = self.is_parked() || self.is_suspect() || self.wait.is_some() || self.pause.is_some();
+        !(is_held || self.calling || self.state.has_ended())
+    }
+
+    /// Whether the run's next call is an undo.
+    pub fn is_at_undo(&self) -> bool {
+        self.state == RunState::Undoing && !self.awaits
+    }
+
+    /// The accepted work that the next call polls.
+    pub fn job(&self) -> Option<&Pending> {
+        self.awaited.as_ref().or(self.pending.as_ref())
+    }
+
+    /// The time after which the next call is overdue. A poll never is, because it may report work
+    /// that was done in time. Nor is a step without an undo, because its late success can't be
+    /// taken back.
+    pub fn overdue_after(&self, settings: &Settings) -> Option<Duration> {
+        let step = &settings.steps[self.index_in(settings).ok()?];
+        let applies = self.state == RunState::Running && self.job().is_none() && step.undo != Undo::None;
+        Some(step.deadline.filter(|_| applies)?.saturating_sub(Duration::from_millis(self.spent.ms)))
+    }
+
+    /// Describes the next call to the application.
+    pub fn attempt(&self, saga: &str, id: &str, token: Token) -> Step {
+        let (name, attempt) = (self.step().to_owned(), self.failures.saturating_add(1));
+        let key = Step::key_of(saga, id, &name, self.is_at_undo());
+        let polls = self.job().map(|job| format!(" {}", job.polls)).unwrap_or_default();
+        Step {
+            id: id.to_owned(),
+            traceparent: trace::traceparent(&self.trace, &format!("{key} {token} {attempt}{polls}")),
+            pending: self.job().map(|job| job.note.clone()),
+            was_refused: self.declined && self.refused.as_ref().is_some_and(|refusal| refusal.step == name),
+            cancels_job: self.is_at_undo() && self.effect == Effect::Unknown,
+            name,
+            key,
+            token,
+            attempt,
+        }
+    }
+
     /// Returns the run's input. Format 1 doesn't keep the input, so for that format this returns
     /// the run's current data.
     pub fn input(&self) -> &RawValue {
@@ -175,7 +277,7 @@ impl Record {
             self.data = results::first(&self.data);
         } else if self.has_results && !has_results {
             self.data = self.input().to_owned();
-            (self.signals, self.step_ms, self.wait, self.pending) = Default::default();
+            (self.signals, self.step_ms, self.wait, self.pending, self.awaited) = Default::default();
         }
         self.has_results = has_results;
     }

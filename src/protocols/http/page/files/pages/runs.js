@@ -192,7 +192,7 @@ function showHistory(run) {
 /** @param {string} step @param {string} state */
 function dot(step, state) {
   const label = `${shown(step)}: ${state}`;
-  return html`<span class="dot ${state}" role="img" aria-label=${label} title=${label}></span>`;
+  return html`<span class="dot ${state.split(" ")[0]}" role="img" aria-label=${label} title=${label}></span>`;
 }
 
 /** @param {Run} run @param {number} index */
@@ -203,6 +203,11 @@ function stepState(run, index) {
   if (run.history.some((entry) => entry.event === "skipped" && isIt(entry))) return "skipped";
   if (isPast) return "done";
   if (index === run.at && !hasEnded(run)) return run.stuck ? "failed" : run.waitsFor ? "waiting" : "now";
+  /** @param {boolean} undo @param {string} event */
+  const has = (undo, event) =>
+    run.history.some((entry) => entry.step === run.steps[index] && entry.undo === undo && entry.event === event);
+  if (has(true, "kept") || (has(false, "done") && !has(true, "done") && !has(false, "waits")))
+    return "done and its effect stays";
   return index <= run.steps.indexOf(run.refused) ? "undone" : "open";
 }
 
@@ -210,6 +215,7 @@ function stepState(run, index) {
 function now(run) {
   if (hasEnded(run)) return run.state === "done" ? "Done" : "Undone";
   if (run.state === "waiting" || run.stuck === "input") return "Not begun";
+  if (run.awaits) return `To be undone; waits for the outcome of ${shown(run.steps[run.at] ?? "")}`;
   return (run.state === "undoing" ? "Undoing: " : "") + shown(run.steps[run.at] ?? "");
 }
 
@@ -241,11 +247,11 @@ function undoButton(run) {
   const effect =
     run.stuck === "input"
       ? "No step has begun. The run ends as undone."
-      : `The run stops. A worker undoes “${shown(run.steps[run.at] ?? "")}” and the steps before it, in reverse order. Steps without an undo keep their effect.`;
+      : `The run stops. A call that is under way ends first. Then a worker undoes “${shown(run.steps[run.at] ?? "")}” and the steps before it, in reverse order. Steps without an undo keep their effect.`;
   return actionButton("Undo…", () => ({
     title: `Undo ${name}?`,
     command: () => commandLine("saga undo", [run.saga, run.id]),
-    send: () => request(run, "undo").then(() => `Asked a worker to undo ${name}`),
+    send: () => request(run, "undo", true).then(() => `Asked a worker to undo ${name}`),
     body: html`<p>${effect}</p>`,
     final: true,
     verb: "Undo",
@@ -261,9 +267,15 @@ function allButtons(stuck) {
     title: `${verb} ${number(stuck.length)} stuck runs?`,
     command: () => sagas.map((saga) => commandLine(`saga ${asked}`, [saga], ["--stuck"])).join("; "),
     send: async () => {
+      let left = 0;
+      const leaveOut = (/** @type {unknown} */ error) => {
+        if (!hasStatus(error, 409)) throw error;
+        left++;
+      };
       for (let from = 0; from < stuck.length; from += AT_ONCE)
-        await Promise.all(stuck.slice(from, from + AT_ONCE).map((run) => request(run, asked)));
-      return `Asked the workers to ${asked} ${number(stuck.length)} runs`;
+        await Promise.all(stuck.slice(from, from + AT_ONCE).map((run) => request(run, asked).catch(leaveOut)));
+      const others = left ? `; left out ${counted(left, "run")} with an earlier request` : "";
+      return `Asked the workers to ${asked} ${counted(stuck.length - left, "run")}${others}`;
     },
     body: html`<p>This concerns the stuck runs of ${shown(sagas.join(", "))} that match the search. ${effect}</p>`,
     final: asked === "undo",
@@ -280,7 +292,7 @@ function buttons(run) {
   const isUndoing = run.state === "undoing";
   const hasBegun = run.stuck !== "input";
   const name = shown(`${run.saga} ${run.id}`);
-  const step = `${isUndoing ? "the undo of " : ""}“${shown(run.steps[run.at] ?? "")}”`;
+  const step = `${isUndoing && !run.awaits ? "the undo of " : ""}“${shown(run.steps[run.at] ?? "")}”`;
   /** @param {"retry" | "skip"} asked @param {string} verb @param {string} effect */
   const act = (asked, verb, effect) => () => ({
     title: `${verb} ${step} of ${name}?`,
@@ -290,7 +302,9 @@ function buttons(run) {
     final: asked !== "retry",
     verb,
   });
-  const skip = `The run continues as if ${step} had succeeded. Do this if you did it by hand, or if it isn't needed.`;
+  const skip = run.awaits
+    ? `The undos begin without the outcome of ${step}. Check the service first, and reverse the step's effect there.`
+    : `The run continues as if ${step} had succeeded. Do this if you did it by hand, or if it isn't needed.`;
   return html`${actionButton("Retry", act("retry", "Retry", "A worker tries again now, with the same key."), "small harmless", { immediate: true })}
   ${hasBegun ? actionButton("Skip…", act("skip", "Skip", skip)) : ""} ${isUndoing ? "" : undoButton(run)}`;
 }

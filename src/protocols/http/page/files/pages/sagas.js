@@ -1,6 +1,6 @@
 // Finds sagas and reads their records, which docs/patterns/sagas.md describes, through /v1/kv.
 
-import { ask, hasStatus, read, token } from "../core/api.js";
+import { Refused, ask, hasStatus, read, token } from "../core/api.js";
 import { spans } from "../core/rights.js";
 import { now } from "../core/state.js";
 
@@ -8,7 +8,7 @@ import { now } from "../core/state.js";
  * @typedef {{saga: string, id: string, state: string, version: number, steps: string[], at: number,
  *   stuck: string, error: string, failures: number, refused: string, why: string, since: number,
  *   key: string, asked: string, waitsFor: string, until: number, signals: string[],
- *   signalled: string[], history: Entry[], forgotten: number}} Run
+ *   signalled: string[], history: Entry[], forgotten: number, awaits: boolean}} Run
  * @typedef {{ms: number, step: string, undo: boolean, event: string, why: string,
  *   repeats: number}} Entry
  */
@@ -154,6 +154,7 @@ function toRun(saga, key, record = parse(key)) {
     signalled: [],
     history: items(record.history).map(toEntry),
     forgotten: count(record.forgotten),
+    awaits: record.awaits === true,
   };
 }
 
@@ -187,6 +188,7 @@ export async function openRuns(saga, id) {
     list(`${base}v`, { keys_only: "true" }, PAGES_MAX),
   ]);
   const versions = new Set(claims.keys.flatMap(({ key }) => /\/v(\d+)~shards\/members\//.exec(key ?? "")?.[1] ?? []));
+  const finishing = new Set(claims.keys.flatMap(({ key }) => /~finishing\/([^/]+)\//.exec(key ?? "")?.[1] ?? []));
   const asked = new Map(asks.keys.map((key) => [key.key, text(parse(key).do)]));
   const stored = new Set(signals.keys.map(({ key }) => key));
   const runs = taken.keys.map((key) => toRun(saga, key)).filter((run) => run.id.startsWith(id));
@@ -194,6 +196,8 @@ export async function openRuns(saga, id) {
     run.asked = asked.get(`${base}ask/${run.id}`) ?? "";
     run.signalled = run.signals.filter((step) => stored.has(signalKey(run, step)));
     if (run.stuck === "record" || versions.has(String(run.version))) continue;
+    // A worker that stops is still finishing this run's call.
+    if (finishing.has(run.id)) continue;
     Object.assign(run, { failures: 0, error: `No living worker knows version ${run.version}` });
     if (needsWorker(run)) run.stuck = "version";
   }
@@ -230,13 +234,34 @@ export const signalKey = (run, step) => `${run.saga}${MARK}signal/${run.id}/${st
 export const signal = (run, step, data) =>
   ask("POST", `/v1/signals/${encodeURIComponent(`${run.saga}/${run.id}/${step}`)}`, data);
 
+/** The requests, from the weakest to the strongest. A request never replaces a stronger one. */
+const VERBS = ["retry", "skip", "undo"];
+
 /**
- * Asks a run's worker to act. A skip names the step, so it never hits a later one.
+ * Asks a run's worker to act, if the run is still where the page shows it. Fails with status 409 if
+ * an earlier request must stay.
  * @param {Run} run @param {"retry" | "skip" | "undo"} verb
+ * @param {boolean} anywhere Whether the request also applies if the run has moved on.
  */
-export const request = (run, verb) =>
-  ask(
-    "PUT",
-    `/v1/kv/${encodeURIComponent(requestKey(run))}`,
-    JSON.stringify({ do: verb, ...(verb === "skip" && { at: run.at, state: run.state }) }),
-  );
+export async function request(run, verb, anywhere = false) {
+  const key = requestKey(run);
+  const stuck = Boolean(run.stuck) && run.stuck !== "version";
+  const seen = anywhere ? {} : { at: run.at, state: run.state, awaits: run.awaits, stuck };
+  for (;;) {
+    /** @type {Key | undefined} */
+    const first = (await read("/v1/kv", { prefix: key, limit: 1 })).keys[0];
+    const stored = first?.key === key ? first : undefined;
+    const earlier = stored ? parse(stored) : {};
+    if (VERBS.indexOf(earlier.do) > VERBS.indexOf(verb))
+      throw new Refused(409, `An earlier request to ${earlier.do} waits for a worker`);
+    if (earlier.do === "undo" && !anywhere) return;
+    /** @type {Record<string, string>} */
+    const unchanged = stored ? { "If-Match": `"${stored.mod_revision}"` } : { "If-None-Match": "*" };
+    try {
+      await ask("PUT", `/v1/kv/${encodeURIComponent(key)}`, JSON.stringify({ do: verb, ...seen }), unchanged);
+      return;
+    } catch (error) {
+      if (!hasStatus(error, 412)) throw error;
+    }
+  }
+}

@@ -41,7 +41,8 @@ impl RunState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Stuck {
-    /// A step or an undo has failed five times in a row. The worker keeps trying.
+    /// A step or an undo has failed five times in a row, or the outcome of a step that must be
+    /// undone is unknown. The worker keeps trying.
     Failing,
     /// The input or the id is not acceptable. No step has begun.
     Input,
