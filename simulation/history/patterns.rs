@@ -46,6 +46,10 @@ pub enum Note {
     Effect(StepCall),
     /// The process that started a run learned the run's outcome.
     Outcome { run: String, is_done: bool },
+    /// An operator is about to ask for a skip of this step, or of its undo.
+    SkipAsked { run: String, step: String, is_undo: bool },
+    /// An operator was told that the run's cancellation is stored or applied.
+    Cancelled { run: String },
     /// An append was acknowledged. `version` and `data` describe the last appended event.
     Appended { stream: String, version: u64, data: u64 },
     /// The contents of a view, read after waiting for the view to reach the revision `awaited`.

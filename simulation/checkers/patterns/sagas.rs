@@ -3,9 +3,13 @@
 //!
 //! A run is recorded before its first step takes effect. Only the process that owns the run's share
 //! (shard) records its progress. Each step adds the owner's token to the run's data, so the log
-//! shows which owner wrote each record.
+//! shows which owner wrote each record. An owner that leaves may lend a run to itself, to record
+//! one more call.
+//!
+//! A skip hits only what its operator saw, and the operator then answers for that step's effect. A
+//! cancelled run is undone, unless its last step, which has no undo, was already under way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
@@ -26,6 +30,21 @@ struct Run<'a> {
     /// it was undone.
     ended: Option<(Time, bool)>,
     effects: Vec<(Time, &'a StepCall)>,
+    /// The last stored record.
+    record: Value,
+    /// Whether an operator's request has moved the run to another version.
+    was_moved: bool,
+    /// The steps and undos that an operator has asked to skip.
+    asked: BTreeSet<(&'a str, bool)>,
+    was_cancelled: bool,
+}
+
+impl Run<'_> {
+    /// The steps and undos for which the run's history has this event.
+    fn events(&self, event: &str) -> Vec<(&str, bool)> {
+        let entries = self.record["history"].as_array().into_iter().flatten().filter(|entry| entry["event"] == event);
+        entries.map(|entry| (entry["step"].as_str().unwrap_or_default(), entry["undo"] == true)).collect()
+    }
 }
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -39,6 +58,8 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                     findings.broken(noted.at, format!("the starter of run {run} got a wrong outcome"));
                 }
             }
+            Note::SkipAsked { run, step, is_undo } => _ = runs.entry(run).or_default().asked.insert((step, *is_undo)),
+            Note::Cancelled { run } => runs.entry(run).or_default().was_cancelled = true,
             _ => {}
         }
     }
@@ -65,6 +86,7 @@ fn recorded<'a>(facts: &Facts<'a>, findings: &mut Findings) -> BTreeMap<&'a str,
             findings.broken(at, format!("run {id} goes back in revision {}", version.revision));
         }
         for token in tokens.iter().skip(run.results).filter_map(Value::as_u64) {
+            let token = run.record["lent"].as_u64().unwrap_or(token);
             if facts.claims.get(&token).is_none_or(|claim| claim.deleted.is_some_and(|end| end < version.revision)) {
                 findings.broken(at, format!("run {id} was recorded by token {token}, which no longer owned its share"));
             }
@@ -74,31 +96,41 @@ fn recorded<'a>(facts: &Facts<'a>, findings: &mut Findings) -> BTreeMap<&'a str,
         if kind == "done" {
             run.ended = Some((at, record["outcome"] == "done"));
         }
+        run.was_moved |= record["by_name"] == true;
+        run.record = record;
     }
     runs
 }
 
 fn fault(run: &Run<'_>, end: Time) -> Option<(Time, &'static str)> {
     let (mut in_effect, mut is_undoing) = (0, false);
+    let skipped = run.events("skipped");
+    if skipped.iter().any(|skip| !run.asked.contains(skip)) {
+        return Some((end, "skipped something that no operator had selected"));
+    }
+    let steps: Vec<_> =
+        (0..STEPS).filter(|step| skipped.iter().all(|(name, _)| run.record["steps"][step] != *name)).collect();
     for (at, call) in &run.effects {
+        let Some(place) = steps.iter().position(|step| *step == call.step) else { continue };
         if run.recorded.is_none_or(|recorded| *at < recorded) {
             return Some((*at, "had an effect before its record"));
         }
         if run.ended.is_some_and(|(ended, _)| ended < *at) {
             return Some((*at, "had an effect after its end"));
         }
-        if call.version != run.effects[0].1.version {
+        if !run.was_moved && call.version != run.effects[0].1.version {
             return Some((*at, "mixes two versions"));
         }
         match call.is_undo {
-            false if !is_undoing && call.step == in_effect => in_effect += 1,
-            true if call.step + 1 == in_effect => (in_effect, is_undoing) = (call.step, true),
+            false if !is_undoing && place == in_effect => in_effect += 1,
+            true if place + 1 == in_effect => (in_effect, is_undoing) = (place, true),
             _ => return Some((*at, "had an effect twice or out of order")),
         }
     }
     match run.ended {
         None => Some((end, "never ended")),
-        Some((at, true)) if in_effect < STEPS => Some((at, "is done, but lacks an effect")),
+        Some((at, true)) if in_effect < steps.len() => Some((at, "is done, but lacks an effect")),
+        Some((at, true)) if run.was_cancelled && run.events("late").is_empty() => Some((at, "lost its cancellation")),
         Some((at, false)) if in_effect > 0 => Some((at, "is undone, but an effect remains")),
         Some(_) => None,
     }
@@ -116,6 +148,10 @@ mod tests {
     /// `n` means that step `n` takes effect, and `-n` means that it is undone. Steps are numbered
     /// from 1.
     fn run(from: Time, effects: &[isize], outcome: &str, token: u64) -> History {
+        operated(from, effects, &format!(r#""outcome":"{outcome}","data":[{token}]"#), None)
+    }
+
+    fn operated(from: Time, effects: &[isize], ended: &str, request: Option<Note>) -> History {
         let call = |step: isize| StepCall {
             run: "a".into(),
             version: 1,
@@ -123,8 +159,9 @@ mod tests {
             is_undo: step < 0,
             key: step.to_string(),
         };
-        let mut history = noted((from..).zip(effects).map(|(at, step)| (at, 1, Note::Effect(call(*step)))));
-        let done = format!(r#"{{"outcome":"{outcome}","data":[{token}]}}"#);
+        let notes = effects.iter().map(|step| Note::Effect(call(*step))).chain(request);
+        let mut history = noted((from..).zip(notes).map(|(at, note)| (at, 1, note)));
+        let done = format!("{{{ended}}}");
         let entries = vec![
             (1, claims("s", 1, 1, Mode::Exclusive, true)),
             (2, leaves("s", 1, 1, 2, &[])),
@@ -145,6 +182,20 @@ mod tests {
         }
         rejects(check, &run(20, &[1, 2], "done", 3), "lacks");
         rejects(check, &run(20, &[1], "undone", 3), "remains");
+    }
+
+    #[test]
+    fn stray_skips_and_lost_cancellations_are_rejected() {
+        let ended =
+            |event| format!(r#""outcome":"done","steps":["x","y","z"],"history":[{{"step":"y","event":"{event}"}}]"#);
+        let skip = |step: &str, is_undo| Some(Note::SkipAsked { run: "a".into(), step: step.into(), is_undo });
+        accepts(check, &operated(20, &[1, 3], &ended("skipped"), skip("y", false)));
+        for other in [skip("x", false), skip("y", true)] {
+            rejects(check, &operated(20, &[1, 3], &ended("skipped"), other), "no operator had selected");
+        }
+        let cancelled = |event| operated(20, &[1, 2, 3], &ended(event), Some(Note::Cancelled { run: "a".into() }));
+        accepts(check, &cancelled("late"));
+        rejects(check, &cancelled("retried"), "lost its cancellation");
     }
 
     #[test]

@@ -33,7 +33,14 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(60);
 pub fn marks(pattern: Pattern) -> &'static [&'static str] {
     match pattern {
         Pattern::Shards => &[shards::HANDED_OVER],
-        Pattern::Sagas => &[services::REPEATED, services::AFTER_UNDO, services::REFUSED_AFTER_EFFECT, sagas::FORCED],
+        Pattern::Sagas => &[
+            services::REPEATED,
+            services::AFTER_UNDO,
+            services::REFUSED_AFTER_EFFECT,
+            sagas::FORCED,
+            sagas::MOVED_ON,
+            sagas::AWAITS,
+        ],
         Pattern::Streams => &[streams::CONFLICT, streams::TRIMMED, streams::POISONED],
         Pattern::Views => &[views::BEHIND],
         Pattern::Breaker => &[breaker::OPEN_HERE, breaker::OPEN_FOR_FLEET],

@@ -1,16 +1,18 @@
-//! Starts runs of a saga, and executes their steps. The saga has two versions, whose steps have
-//! different names.
+//! Starts runs of a saga, and executes their steps. The saga has two versions. An operator cancels,
+//! skips and retries runs at any moment, which can move a run to the other version.
 
 use std::{sync::Arc, time::Duration};
 
-use ringfence_patterns::{Outcome, Runs, Saga, Step, StepError, Stuck, share_of};
+use ringfence_patterns::{Error, Outcome, RunState, Runs, Saga, Step, StepError, Stuck, share_of};
 
 use super::{process::Process, services::Services};
 use crate::history::patterns::{NAME, Note, STEPS, StepCall};
 
 pub(super) const FORCED: &str = "share was released by force during a step";
+pub(super) const MOVED_ON: &str = "run had moved on before an operator's request";
+pub(super) const AWAITS: &str = "cancelled run waited for its step's outcome";
 
-const NAMES: [[&str; STEPS]; 2] = [["reserve", "charge", "ship"], ["hold", "bill", "send"]];
+const NAMES: [&str; STEPS] = ["reserve", "charge", "ship"];
 const WITHIN: Duration = Duration::from_secs(2);
 const SHARES: u32 = 64;
 
@@ -27,7 +29,7 @@ pub(super) async fn run(process: Process, services: Services) {
     // Only machine 2 is upgraded. The others keep version 1, so that the runs of that version can
     // finish.
     let version = if process.machine == 2 && process.now_ms() > process.setting("deploy", 60_000) { 2 } else { 1 };
-    let [first, second, last] = NAMES[version as usize - 1];
+    let [first, second, last] = NAMES;
     let saga = Saga::define(NAME, version).ttl(process.ttl()).pause_max(Duration::from_secs(1)).room(64);
     let saga = [first, second].iter().fold(saga, |saga, name| saga.step(name, Shop::step, Shop::undo).within(WITHIN));
     let saga = saga.last(last, Shop::step).within(WITHIN);
@@ -50,7 +52,13 @@ pub(super) async fn run(process: Process, services: Services) {
             process.pause(5000).await;
         }
     };
-    process.live(90_000, work).await;
+    let operator = async {
+        while !process.calm.stopped() {
+            drop(operate(&process).await);
+            process.pause(4000).await;
+        }
+    };
+    process.live(90_000, async { _ = futures::future::join(work, operator).await }).await;
     if !process.mishap(3) {
         worker.stop().await;
     }
@@ -66,6 +74,35 @@ async fn start(process: &Process, saga: &Saga<Shop, Tokens>) {
     {
         process.note(Note::Outcome { run: id, is_done: matches!(outcome, Outcome::Done(_)) });
     }
+}
+
+/// Picks an open run, hesitates, and sends one or two requests for the run as it was listed.
+async fn operate(process: &Process) -> ringfence_patterns::Result<()> {
+    let runs = Runs::of(&process.client, NAME)?;
+    let open = runs.open().await?;
+    let Some(seen) = open.get(process.draw(open.len().max(1) as u64) as usize) else { return Ok(()) };
+    if seen.awaits_outcome() {
+        ringfence_probes::hit(AWAITS);
+    }
+    for _ in 0..=process.draw(2) {
+        process.pause(300).await;
+        let run = seen.id.clone();
+        let asked = match process.draw(5) {
+            0 => {
+                let is_undo = seen.state == RunState::Undoing && !seen.awaits_outcome();
+                let step = seen.step.clone().unwrap_or_else(|| NAMES[0].to_owned());
+                process.note(Note::SkipAsked { run, step, is_undo });
+                runs.skip_at(seen).await
+            }
+            1 => runs.undo(&seen.id).await.inspect(|_| process.note(Note::Cancelled { run })),
+            2 => runs.undo_at(seen).await,
+            _ => runs.retry_at(seen).await,
+        };
+        if matches!(asked, Err(Error::Conflict { .. })) {
+            ringfence_probes::hit(MOVED_ON);
+        }
+    }
+    Ok(())
 }
 
 /// Retries, as an operator would, the suspect runs. A run is suspect when so many workers have died
@@ -104,7 +141,7 @@ impl Shop {
         let call = StepCall {
             run: step.id().to_owned(),
             version: self.version,
-            step: NAMES[self.version as usize - 1].iter().take_while(|name| **name != step.name()).count(),
+            step: NAMES.iter().take_while(|name| **name != step.name()).count(),
             is_undo: step.is_undo(),
             key: step.key().to_owned(),
         };

@@ -48,7 +48,7 @@ impl Services {
         match answer.await.ok().filter(|_| !process.mishap(6)) {
             Some(true) => Ok(()),
             Some(false) => Err(StepError::refused("the service refuses")),
-            None => Err(StepError::retry("the answer was lost")),
+            None => Err(StepError::unanswered("the answer was lost")),
         }
     }
 }
