@@ -99,7 +99,7 @@ pub fn watch(mut arguments: Arguments) -> Result<Value> {
     let options = match arguments.optional("after", Arguments::integer)? {
         // Ask for previous versions. Without a snapshot, they are the only way to find out whether
         // a deleted key was a claim.
-        Some(revision) => options.from_revision(revision.saturating_add(1)).prev(),
+        Some(revision) => options.after(revision).prev(),
         None => options.snapshot(),
     };
     let shows_claims = arguments.optional("claims", Arguments::flag)? != Some(false);

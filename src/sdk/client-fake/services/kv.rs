@@ -9,6 +9,9 @@ use super::{Member, not_implemented};
 #[tonic::async_trait]
 impl Kv for Member {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
+        if request.get_ref().revision != 0 {
+            return not_implemented();
+        }
         self.serve("range", async || {
             let kvs: Vec<_> = self.cluster.get(&request.get_ref().key).into_iter().collect();
             Ok(v1::RangeResponse { header: self.header(), count: kvs.len() as u64, kvs, more: false })

@@ -18,16 +18,18 @@ use tokio::{
 use tonic::Status;
 
 use super::{
+    continuity::{Opened, Witness},
     convert::{event, key_value},
     keys::RangeFields,
     options::WatchOptions,
-    types::WatchItem,
+    types::{EventKind, WatchItem},
 };
 use crate::{
     call::{
-        Backoff, Cause, Dispatcher, Distrust, Error, Result, Revision, Subject, Toward, Trouble, Verdict, classify,
+        Backoff, Cause, Dispatcher, Distrust, Error, Known, Origin, Result, Revision, Subject, Toward, Trouble,
+        Verdict, classify,
     },
-    wire::{Address, Answers, HasHeader as _, millis},
+    wire::{Address, Answers, millis},
 };
 
 /// The longest interval between progress reports. The task switches to another member if the
@@ -81,6 +83,7 @@ pub(crate) struct Follower {
     /// How often the client had moved to another cluster when the last stream started. If the
     /// dispatcher's count now differs, `position` belongs to the former cluster.
     moves: Option<u64>,
+    witness: Option<Witness>,
 }
 
 #[derive(Default)]
@@ -124,6 +127,7 @@ impl Follower {
             tried: Vec::new(),
             distrust: Distrust::default(),
             moves: None,
+            witness: None,
         }
     }
 
@@ -164,7 +168,7 @@ impl Follower {
                     }
                     return;
                 }
-                StreamEnd::Restart => self.position = Position::Start,
+                StreamEnd::Restart => (self.position, self.witness) = (Position::Start, None),
                 StreamEnd::Broken(trouble) => {
                     tracing::debug!(%address, message = %trouble.message, "the watch resumes on another member");
                     self.dispatcher.failed(&address, &trouble);
@@ -191,6 +195,7 @@ impl Follower {
         #[cfg(madsim)]
         let parts = super::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
         self.parts = parts;
+        let known = self.dispatcher.known();
         let opened = timeout(START_TIMEOUT, self.dispatcher.member(address).watch(self.create())).await;
         let (requests, mut answers) = match opened {
             Ok(Ok(stream)) => stream,
@@ -215,7 +220,7 @@ impl Follower {
                 () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("the watch went silent")),
             };
             silence_max = self.progress_interval() * 3 + Duration::from_secs(2);
-            if let Err(end) = self.take(address, answer).await {
+            if let Err(end) = self.take(address, answer, known).await {
                 return end;
             }
         }
@@ -247,11 +252,16 @@ impl Follower {
         wanted.clamp(PROGRESS_MIN, PROGRESS_MAX)
     }
 
-    /// Handles one message from the member.
-    async fn take(&mut self, address: &Address, answer: v1::WatchResponse) -> Result<(), StreamEnd> {
-        if matches!(answer.response, Some(Response::Created(_) | Response::Canceled(_))) {
-            self.dispatcher.heard(address, answer.header).await.map_err(StreamEnd::Broken)?;
-            self.check_cluster(answer.revision())?;
+    /// Handles one message from the member. `known` dates from before the stream was opened.
+    async fn take(&mut self, address: &Address, answer: v1::WatchResponse, known: Known) -> Result<(), StreamEnd> {
+        if let Some(header) = answer.header {
+            let is_first = matches!(answer.response, Some(Response::Created(_)));
+            if is_first || matches!(answer.response, Some(Response::Canceled(_))) {
+                Box::pin(self.check_history(address, header, known, is_first)).await?;
+            } else if self.moves != Some(self.dispatcher.moves()) || self.dispatcher.deliver(&header).is_foreign() {
+                // The next stream's first message decides how the watch goes on.
+                return Err(StreamEnd::Broken(Trouble::member("the cluster has changed")));
+            }
         }
         match answer.response {
             Some(Response::Created(created)) => {
@@ -266,6 +276,28 @@ impl Follower {
             None if answer.header.is_none() => Ok(()),
             None => Err(StreamEnd::Failed(Error::Protocol { message: "watch: an empty message".to_owned() })),
         }
+    }
+
+    /// Checks that a stream's first or last message belongs to the watch's history.
+    async fn check_history(
+        &mut self,
+        address: &Address,
+        header: v1::ResponseHeader,
+        known: Known,
+        is_first: bool,
+    ) -> Result<(), StreamEnd> {
+        let origin = self.dispatcher.heard(address, Some(header)).await.map_err(StreamEnd::Broken)?;
+        let opened = Opened { dispatcher: &self.dispatcher, address, header, known };
+        if is_first && self.ready.is_some() {
+            opened.begins(&self.options).await?;
+        } else if is_first && self.moves == Some(self.dispatcher.moves()) {
+            opened.resumes(self.next(), self.witness.as_ref().filter(|_| origin == Origin::Own)).await?;
+        }
+        if self.ready.is_some() {
+            // The watch has delivered nothing, so earlier moves don't concern it.
+            self.moves = None;
+        }
+        self.check_cluster(header.revision)
     }
 
     /// Ends the stream if the client has moved to another cluster, where the watch's position is
@@ -319,13 +351,11 @@ impl Follower {
             true => Position::From(part.revision + 1),
             false => Position::Snapshot(part.revision),
         };
-        let item = WatchItem::Snapshot {
-            first,
-            complete: part.complete,
-            revision: part.revision,
-            kvs: part.kvs.into_iter().map(key_value).collect(),
-        };
-        self.deliver(item).await
+        let kvs: Vec<_> = part.kvs.into_iter().map(key_value).collect();
+        if let Some(newest) = kvs.iter().max_by_key(|kv| kv.mod_revision) {
+            self.witness = Some(Witness::of(newest, part.revision));
+        }
+        self.deliver(WatchItem::Snapshot { first, complete: part.complete, revision: part.revision, kvs }).await
     }
 
     async fn events(&mut self, part: v1::WatchEvents) -> Result<(), StreamEnd> {
@@ -342,6 +372,10 @@ impl Follower {
             return Ok(());
         };
         self.position = Position::From(last.kv.mod_revision + 1);
+        // Without deletions, the watch can't know that the version outlived its own revision.
+        if last.kind == EventKind::Put && !self.options.no_delete {
+            self.witness = Some(Witness::of(&last.kv, last.kv.mod_revision));
+        }
         self.deliver(WatchItem::Events(events)).await
     }
 

@@ -11,6 +11,7 @@
 mod access;
 mod backup;
 mod cluster;
+mod continuity;
 mod convert;
 mod follower;
 mod keys;

@@ -335,6 +335,8 @@ impl DeleteOptions {
 pub struct WatchOptions {
     pub(crate) select: KeySelector,
     pub(crate) start: Revision,
+    /// The cluster must have reached this revision.
+    pub(crate) reached: Revision,
     pub(crate) snapshot: bool,
     pub(crate) no_put: bool,
     pub(crate) no_delete: bool,
@@ -344,7 +346,16 @@ pub struct WatchOptions {
 
 impl WatchOptions {
     fn new(select: KeySelector) -> Self {
-        Self { select, start: 0, snapshot: false, no_put: false, no_delete: false, prev: false, progress: None }
+        Self {
+            select,
+            start: 0,
+            reached: 0,
+            snapshot: false,
+            no_put: false,
+            no_delete: false,
+            prev: false,
+            progress: None,
+        }
     }
 
     /// One key.
@@ -362,10 +373,17 @@ impl WatchOptions {
         Self::new(KeySelector::prefix(prefix))
     }
 
-    /// Starts at this revision, which may be in the past. The default, 0, starts at the next
-    /// change.
+    /// Starts at this revision, which may be in the past or the future. The default, 0, starts at
+    /// the next change. To continue from a stored revision, use [`WatchOptions::after`].
     pub fn from_revision(mut self, revision: Revision) -> Self {
-        self.start = revision;
+        (self.start, self.reached) = (revision, 0);
+        self
+    }
+
+    /// Continues after a revision that the caller has seen. If the cluster hasn't reached it, as
+    /// after a wipe, the watch is refused with `REVISION_FUTURE`.
+    pub fn after(mut self, revision: Revision) -> Self {
+        (self.start, self.reached) = (revision.saturating_add(1), revision);
         self
     }
 

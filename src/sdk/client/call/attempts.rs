@@ -100,7 +100,12 @@ impl Dispatcher {
                 Ok(Ok(body)) => {
                     let header = body.header().copied();
                     match self.heard(&address, header).await {
-                        Ok(_) => return Ok(Answer { body, sent }),
+                        Ok(_) => {
+                            if plan.safety != Safety::Read {
+                                self.note_leader();
+                            }
+                            return Ok(Answer { body, sent });
+                        }
                         // Report the outcome as unknown, not as "not applied": a different cluster
                         // has applied the write, and the client may move to that cluster later.
                         Err(trouble) if plan.safety == Safety::Once => Verdict::Unknown(trouble),
@@ -135,7 +140,7 @@ impl Dispatcher {
         };
         let silent = |_| Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
         if let Some(answer) = timeout(patience, asked).await.unwrap_or_else(silent)? {
-            self.heard(address, answer.header).await.map_err(Verdict::NotDone)?;
+            self.identify(address, answer.header).await.map_err(Verdict::NotDone)?;
             self.learn(answer);
         }
         Ok(())

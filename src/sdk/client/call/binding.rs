@@ -3,7 +3,8 @@
 //! Two clusters can answer at a client's addresses: a member that lost its disk may start a second
 //! cluster, and a restore creates a new cluster. A client binds to the first cluster that answers
 //! and has had a leader. From then on, the client skips members of other clusters. `discovery`
-//! decides when the client moves to another cluster.
+//! decides when the client moves to another cluster, and `rollback` notices a cluster that went
+//! back under the same identity.
 
 use ringfence_proto::v1;
 
@@ -49,6 +50,21 @@ pub(super) struct Binding {
     own: Option<Identity>,
     /// How often the client has moved to another cluster.
     pub(super) moves: u64,
+    /// The highest revision that the cluster has shown since the last move.
+    revision: u64,
+    /// Whether a caller has got an answer. The client's own probes don't count.
+    is_used: bool,
+    /// Whether the cluster has named a leader, or has taken a write.
+    pub(super) had_leader: bool,
+}
+
+/// The client's knowledge of its cluster at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Known {
+    own: Option<Identity>,
+    moves: u64,
+    /// Every linearizable read that begins later shows at least this revision.
+    pub(crate) revision: u64,
 }
 
 impl Binding {
@@ -78,9 +94,33 @@ impl Binding {
         self.own.is_some()
     }
 
-    pub(super) fn move_to(&mut self, header: &v1::ResponseHeader) {
-        self.own = Some(Identity::of(header));
-        self.moves += 1;
+    /// Whether the client stays with its cluster while that has no leader. Until then, it may only
+    /// have met a leftover member of a cluster that was replaced.
+    pub(super) fn is_settled(&self) -> bool {
+        self.is_used && self.had_leader
+    }
+
+    pub(super) fn known(&self) -> Known {
+        Known { own: self.own, moves: self.moves, revision: self.revision }
+    }
+
+    /// Records an answer that a caller gets, and returns its origin.
+    pub(super) fn deliver(&mut self, header: &v1::ResponseHeader) -> Origin {
+        let origin = self.origin(Some(header));
+        if origin == Origin::Own {
+            (self.revision, self.is_used) = (self.revision.max(header.revision), true);
+        }
+        origin
+    }
+
+    /// Binds to the header's cluster. Returns false if the binding has changed since `known`.
+    pub(super) fn move_to(&mut self, header: &v1::ResponseHeader, known: Known) -> bool {
+        if (self.own, self.moves) != (known.own, known.moves) {
+            return false;
+        }
+        (self.own, self.revision) = (Some(Identity::of(header)), 0);
+        self.moves += u64::from(self.is_used);
+        true
     }
 }
 

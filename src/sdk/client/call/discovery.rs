@@ -3,6 +3,8 @@
 //! A client moves to another cluster only if that cluster has a leader and no member of the
 //! client's current cluster answers. This happens after a restore. The client then renews its
 //! sessions at once, so that lock holders learn whether their locks exist in the new cluster.
+//!
+//! A new client has nothing to lose, so it also leaves members that answer but have no leader.
 
 use std::{sync::Arc, time::Duration};
 
@@ -35,9 +37,25 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 const IDENTITY_AGE_MAX: Duration = Duration::from_secs(1);
 
 impl Dispatcher {
-    /// Records a response. Fails if the response comes from another cluster, unless the client
-    /// moves to that cluster.
+    /// Records a response for a caller. Fails like [`Self::identify`].
     pub(crate) async fn heard(
+        self: &Arc<Self>,
+        address: &Address,
+        header: Option<v1::ResponseHeader>,
+    ) -> Result<Origin, Trouble> {
+        let origin = self.identify(address, header).await?;
+        if let Some(header) = header {
+            self.deliver(&header);
+            if header.revision < self.known().revision {
+                self.suspect_rollback(address);
+            }
+        }
+        Ok(origin)
+    }
+
+    /// Records which cluster a response comes from. Fails if that is another cluster, unless the
+    /// client moves to it.
+    pub(super) async fn identify(
         self: &Arc<Self>,
         address: &Address,
         header: Option<v1::ResponseHeader>,
@@ -80,7 +98,7 @@ impl Dispatcher {
         if is_doubtful
             && self.is_bound()
             && let Ok(answer) = self.ask_members(address, Consistency::Stale, ANSWER_TIMEOUT).await
-            && let Err(trouble) = self.heard(address, answer.header).await
+            && let Err(trouble) = self.identify(address, answer.header).await
         {
             return Verdict::NotDone(trouble);
         }
@@ -88,9 +106,9 @@ impl Dispatcher {
     }
 
     /// Asks all members at once. Moves the client to another cluster if that cluster has a leader
-    /// and no member of the client's current cluster answers.
-    async fn survey(&self) {
-        let moves = self.moves();
+    /// and no member of the client's current cluster answers. Returns true if one does.
+    pub(super) async fn survey(&self) -> bool {
+        let known = self.known();
         let ask = |address: Address| async move {
             let answer = self.ask_members(&address, Consistency::Stale, SURVEY_TIMEOUT).await;
             (address, answer)
@@ -100,27 +118,30 @@ impl Dispatcher {
         while let Some((address, answer)) = answers.next().await {
             let Ok(answer) = answer else { continue };
             let may_succeed = match self.note(&address, answer.header()) {
-                Origin::Own => {
+                Origin::Own if answer.leader != 0 || self.is_settled() => {
                     self.learn(answer);
-                    return;
+                    return true;
                 }
-                Origin::Unproven => false,
+                Origin::Own | Origin::Unproven => false,
                 Origin::OtherInstance => true,
                 // Move to a cluster with a different name only if that cluster has replaced the
                 // client's own at this address. A stray endpoint, such as a test cluster's, must
                 // never attract the client.
-                Origin::OtherName => self.was_own(&address),
+                Origin::OtherName => self.was_own(&address) || !self.is_settled(),
             };
             if may_succeed && answer.leader != 0 {
                 successor.get_or_insert((address, answer));
             }
         }
         if let Some((address, answer)) = successor
-            && answer.header().is_some_and(|header| self.move_to(header, moves))
+            && answer.header().is_some_and(|header| self.move_to(header, known))
         {
-            tracing::warn!(%address, "the cluster was restored or founded again; the client now uses the new one");
+            if self.moves() > 0 {
+                tracing::warn!(%address, "the cluster was restored or founded again; the client now uses the new one");
+            }
             self.learn(answer);
         }
+        false
     }
 
     /// Looks for the leader in the background, unless a search is running or has just ended.
@@ -165,11 +186,18 @@ impl Dispatcher {
     /// Asks a member about its cluster, and notes the result. Returns whether the member knows a
     /// leader, or `None` if the member fails to answer or belongs to another cluster.
     pub(super) async fn probe(&self, address: &Address, consistency: Consistency, time: Duration) -> Option<bool> {
+        let known = self.known();
         let Ok(answer) = self.ask_members(address, consistency, time).await else {
             self.rest(address);
             return None;
         };
-        (!self.note(address, answer.header()).is_foreign()).then(|| self.learn(answer))
+        let origin = self.note(address, answer.header());
+        if (consistency, origin) == (Consistency::Linearizable, Origin::Own)
+            && let Some(header) = answer.header().filter(|header| header.revision < known.revision)
+        {
+            self.went_back(header, known);
+        }
+        (!origin.is_foreign()).then(|| self.learn(answer))
     }
 
     /// Asks a member for its member list and the leader.
@@ -185,6 +213,6 @@ impl Dispatcher {
     }
 }
 
-fn foreign() -> Trouble {
+pub(super) fn foreign() -> Trouble {
     Trouble::unreached("the member belongs to a different cluster than this client")
 }

@@ -9,7 +9,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use super::{
     backoff::RetryPolicy,
-    binding::{Binding, Origin},
+    binding::{Binding, Known, Origin},
     error::{Error, Result},
     random::random_below,
     router::{Router, Toward},
@@ -26,6 +26,8 @@ pub(crate) struct Dispatcher {
     pub(crate) moved: Notify,
     pub(super) health: Mutex<BTreeMap<Address, LastAnswer>>,
     pub(super) refresh: Mutex<Refresh>,
+    /// When the last background check for a rollback began.
+    pub(super) rollback_checked: Mutex<Option<Instant>>,
     router: Mutex<Router>,
     /// Lock order: lock this mutex before `router`.
     binding: Mutex<Binding>,
@@ -66,6 +68,7 @@ impl Dispatcher {
             pool,
             router: Mutex::new(Router::new(seeds, home)),
             refresh: Mutex::default(),
+            rollback_checked: Mutex::default(),
             binding: Mutex::default(),
             skips_discovery,
         })
@@ -107,6 +110,24 @@ impl Dispatcher {
         origin
     }
 
+    /// Records the revision of an answer that a caller gets, and returns the answer's origin.
+    pub(crate) fn deliver(&self, header: &v1::ResponseHeader) -> Origin {
+        self.binding.lock().deliver(header)
+    }
+
+    pub(crate) fn known(&self) -> Known {
+        self.binding.lock().known()
+    }
+
+    /// Records that the client's cluster has a leader.
+    pub(super) fn note_leader(&self) {
+        self.binding.lock().had_leader = true;
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.binding.lock().is_settled()
+    }
+
     pub(super) fn is_bound(&self) -> bool {
         self.binding.lock().is_bound()
     }
@@ -132,13 +153,12 @@ impl Dispatcher {
     }
 
     /// Binds the client to the header's cluster. Returns false if another task has moved the client
-    /// since the caller read `moves`.
-    pub(super) fn move_to(&self, header: &v1::ResponseHeader, moves: u64) -> bool {
+    /// since the caller read `known`.
+    pub(super) fn move_to(&self, header: &v1::ResponseHeader, known: Known) -> bool {
         let mut binding = self.binding.lock();
-        if binding.moves != moves {
+        if !binding.move_to(header, known) {
             return false;
         }
-        binding.move_to(header);
         self.router.lock().forget_cluster();
         self.moved.notify_one();
         true
@@ -169,6 +189,9 @@ impl Dispatcher {
     pub(crate) fn learn(&self, answer: v1::ClusterMembersResponse) -> bool {
         if self.binding.lock().origin(answer.header.as_ref()).is_foreign() {
             return false;
+        }
+        if answer.leader != 0 {
+            self.note_leader();
         }
         if self.skips_discovery {
             return true;

@@ -4,7 +4,8 @@
 //! The module `attempts` retries a call on other members if that is safe. `verdict` classifies each
 //! failed attempt, and `cause` picks the failure that the error reports. `health` monitors the
 //! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
-//! and `discovery` finds the leader, and after a restore finds the new cluster.
+//! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
+//! a cluster that went back.
 
 mod attempts;
 mod backoff;
@@ -19,13 +20,14 @@ mod health;
 mod ids;
 mod plan;
 mod random;
+mod rollback;
 mod router;
 mod verdict;
 
 pub(crate) use attempts::{Answer, Attempt, Failure};
 pub(crate) use backoff::Backoff;
 pub use backoff::RetryPolicy;
-pub(crate) use binding::Origin;
+pub(crate) use binding::{Known, Origin};
 pub(crate) use cause::Cause;
 pub(crate) use clock::Moment;
 #[cfg(madsim)]

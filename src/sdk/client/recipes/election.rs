@@ -191,7 +191,14 @@ impl ObserverTask {
                 Some(Ok(answer)) => match self.dispatcher.heard(address, answer.header).await {
                     Ok(_) => {
                         began = true;
-                        self.view(leader_view(answer)).await;
+                        let view = leader_view(answer);
+                        // An older view comes from a member that lags, or a cluster that went back.
+                        if self.last.as_ref().is_some_and(|last| view.revision < last.revision)
+                            && let Err(verdict) = dispatcher.fresh_revision(address).await
+                        {
+                            return verdict.not_done();
+                        }
+                        self.view(view).await;
                         continue;
                     }
                     Err(trouble) => Verdict::NotDone(trouble),

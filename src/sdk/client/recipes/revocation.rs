@@ -21,9 +21,9 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
         let last = match client.watch(options).await {
             Ok(mut watcher) => {
                 // Check ownership again, because the compacted history may have contained the
-                // deletion.
-                let owns = match from > claim.token + 1 {
-                    true => client.locks().validate(&claim.name, claim.token).await.map(|answer| answer.owner),
+                // deletion, and another cluster may never have had the claim.
+                let owns = match from > claim.token + 1 || client.cluster_changes() > 0 {
+                    true => owns(client, claim).await,
                     false => Ok(true),
                 };
                 match owns {
@@ -41,9 +41,20 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
             Some(Error::Compacted { compacted } | Error::TooSlow { compacted, .. }) if compacted >= from => {
                 from = compacted + 1;
             }
+            // The cluster went back, so the deletion may come at a revision below `from`.
+            Some(Error::Compacted { .. }) if from > claim.token + 1 => from = claim.token + 1,
             _ => sleep(RETRY_PAUSE).await,
         }
     }
+}
+
+async fn owns(client: &Client, claim: &Claim) -> Result<bool, Error> {
+    let is_owner = client.locks().validate(&claim.name, claim.token).await?.owner;
+    if !is_owner || client.cluster_changes() == 0 {
+        return Ok(is_owner);
+    }
+    // A cluster that went back gives the same token to another claim.
+    Ok(client.kv().get(&claim.key).await?.is_some())
 }
 
 /// Waits until the watched key is deleted. Fails if the watch ends first. The `Err` holds the
