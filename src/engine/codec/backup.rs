@@ -24,6 +24,8 @@ pub struct Origin {
     pub node: u64,
     /// The wall clock in milliseconds since 1970, for display.
     pub taken_wall_ms: u64,
+    /// Whether no leader confirmed the state.
+    pub stale: bool,
 }
 
 /// Starts a backup by writing its header. The caller must add the records and the end marker.
@@ -43,6 +45,7 @@ pub fn begin(origin: Origin, state: &State) -> io::Result<FrameWriter<Vec<u8>>> 
         keys: stats.keys,
         sessions: stats.sessions,
         queues: stats.queues,
+        stale: origin.stale,
     };
     let mut frames = FrameWriter::new(Vec::new(), MAGIC)?;
     frames.write(&header.encode_to_vec())?;

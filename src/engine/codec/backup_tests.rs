@@ -34,7 +34,7 @@ fn state() -> State {
 }
 
 fn written(state: &State) -> Vec<u8> {
-    let origin = Origin { cluster: 7, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };
+    let origin = Origin { cluster: 7, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99, stale: false };
     let mut frames = begin(origin, state).unwrap();
     for gathered in gathered(state).map(Result::unwrap) {
         frames.write(&gathered.raw).unwrap();

@@ -64,8 +64,9 @@ impl Backups {
         permit.map(|_permit| Place { _permit }).map_err(|_| errors::backups_running(BACKUPS_MAX))
     }
 
-    /// Starts a backup of this state. The header must have the state's revision.
-    pub fn begin(&self, place: Place, state: State, header: ResponseHeader) -> Chunks {
+    /// Starts a backup of this state. The header must have the state's revision. `stale` says that
+    /// no leader confirmed the state.
+    pub fn begin(&self, place: Place, state: State, header: ResponseHeader, stale: bool) -> Chunks {
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING_MAX);
         let (failed, failure) = oneshot::channel();
         let (name, stopping) = (self.cluster_name.clone(), self.stopping.clone());
@@ -74,7 +75,7 @@ impl Backups {
                 biased;
                 () = sender.closed() => Ok(()),
                 () = stopping.wait() => Err(errors::stopping()),
-                done = write(state, header, name, &sender) => done,
+                done = write(state, header, name, stale, &sender) => done,
             };
             drop(place);
             if let Err(status) = done {
@@ -92,10 +93,12 @@ async fn write(
     state: State,
     header: ResponseHeader,
     cluster_name: String,
+    stale: bool,
     sender: &mpsc::Sender<ClusterBackupResponse>,
 ) -> Result<(), Status> {
     let broken = |error: std::io::Error| errors::backup_failed(&error.to_string());
-    let origin = Origin { cluster: header.cluster_id, cluster_name, node: header.node_id, taken_wall_ms: wall_ms() };
+    let origin =
+        Origin { cluster: header.cluster_id, cluster_name, node: header.node_id, taken_wall_ms: wall_ms(), stale };
     let stats = state.read(&Stats).map_err(errors::refused)?;
     let (keys, sessions) = (stats.keys, stats.sessions);
     let first = ClusterBackupResponse { header: Some(header), keys, sessions, ..ClusterBackupResponse::default() };

@@ -71,7 +71,7 @@ impl cluster_server::Cluster for Cluster {
     async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Chunks>, Status> {
         let place = self.backups.place()?;
         let (state, header) = self.service.whole_state().await.map_err(status)?;
-        Ok(Response::new(self.backups.begin(place, state, response_header(header))))
+        Ok(Response::new(self.backups.begin(place, state, response_header(header), false)))
     }
 
     type StaleBackupStream = Chunks;
@@ -79,7 +79,7 @@ impl cluster_server::Cluster for Cluster {
     async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Chunks>, Status> {
         let place = self.backups.place()?;
         let (state, header) = self.service.applied_state().await.map_err(status)?;
-        Ok(Response::new(self.backups.begin(place, state, response_header(header))))
+        Ok(Response::new(self.backups.begin(place, state, response_header(header), true)))
     }
 
     async fn status(

@@ -68,7 +68,7 @@ fn state() -> State {
 }
 
 fn snapshot(state: &State) -> Vec<u8> {
-    let origin = Origin { cluster: 7, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };
+    let origin = Origin { cluster: 7, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99, stale: false };
     let snapshot = Snapshot::new(state.clone(), origin).unwrap();
     snapshot.parts().flat_map(Result::unwrap).collect()
 }

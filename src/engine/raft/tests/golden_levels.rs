@@ -167,7 +167,7 @@ fn check_snapshot(level: u32, state: &State) {
 
 fn check_snapshot_and_backup(level: u32, state: &State) {
     check_snapshot(level, state);
-    let origin = Origin { cluster: CLUSTER, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99 };
+    let origin = Origin { cluster: CLUSTER, cluster_name: "test".to_owned(), node: 3, taken_wall_ms: 99, stale: false };
     let mut frames = backup::begin(origin, state).unwrap();
     for gathered in backup::gathered(state).map(Result::unwrap) {
         frames.write(&gathered.raw).unwrap();

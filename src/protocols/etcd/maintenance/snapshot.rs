@@ -59,16 +59,16 @@ impl Snapshots {
         service: &Service,
     ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
         let permit = self.running.clone().try_acquire_owned().map_err(|_| errors::TOO_MANY_REQUESTS)?;
-        let (state, head) = match timeout(READ_INDEX_TIMEOUT, service.whole_state()).await {
+        let (answer, stale) = match timeout(READ_INDEX_TIMEOUT, service.whole_state()).await {
             Ok(Err(ServiceError::Read(_))) | Err(_) => {
                 tracing::warn!("no leader confirms this member's state, so an etcd snapshot may lack the last writes");
-                service.applied_state().await
+                (service.applied_state().await, true)
             }
-            Ok(answer) => answer,
-        }
-        .map_err(status)?;
+            Ok(answer) => (answer, false),
+        };
+        let (state, head) = answer.map_err(status)?;
         let cluster_name = self.frontend.identity.cluster_name.clone();
-        let origin = Origin { cluster: head.cluster, cluster_name, node: head.member, taken_wall_ms: wall_ms() };
+        let origin = Origin { cluster: head.cluster, cluster_name, node: head.member, taken_wall_ms: wall_ms(), stale };
         // Use a blocking thread, because this sorts all keys.
         let snapshot =
             blocking(|| backup_etcd::Snapshot::new(state, origin)).await.flatten().map_err(|error| broken(&error))?;

@@ -180,6 +180,8 @@ pub struct BackupSummary {
     /// Whether the file's format is too new for this client. If so, only the frames and their
     /// checksums were verified, not the records, and `claims` is 0.
     pub newer_format: bool,
+    /// Whether no leader confirmed the saved state, so that it may lack acknowledged writes.
+    pub stale: bool,
 }
 
 /// Reads a whole backup file and verifies each part. This function blocks.
@@ -194,6 +196,7 @@ pub fn inspect_backup(input: impl std::io::Read) -> std::io::Result<BackupSummar
     Ok(BackupSummary {
         format: header.format,
         newer_format: header.format > ringfence_proto::backup::FORMAT,
+        stale: header.stale,
         cluster_id: header.cluster,
         cluster: header.cluster_name,
         node: header.node,

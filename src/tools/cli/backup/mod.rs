@@ -167,6 +167,7 @@ fn object(file: &Path, summary: &BackupSummary) -> Object {
         .field("locks", summary.locks)
         .field("claims", summary.claims)
         .field("newer_format", summary.newer_format)
+        .field("stale", summary.stale)
         .field("bytes", summary.bytes)
         .field("checksum", checksum(summary))
 }
@@ -178,10 +179,12 @@ fn lines(file: &Path, summary: &BackupSummary) -> String {
         true => (" (newer than this program, which verified its checksums but not its records)", String::new()),
         false => ("", format!(" with {} claims", summary.claims)),
     };
+    let stale =
+        if summary.stale { "\nstale: no leader confirmed this state, so it may lack acknowledged writes" } else { "" };
     format!(
         "{path}: whole, format {}{newer}\n\
          cluster {cluster} ({:016x}), revision {}, taken {} on node {} (version {})\n\
-         {} keys, {} sessions, {} locks{claims}; {} bytes, checksum {}",
+         {} keys, {} sessions, {} locks{claims}; {} bytes, checksum {}{stale}",
         summary.format,
         summary.cluster_id,
         summary.revision,
