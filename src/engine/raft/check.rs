@@ -229,7 +229,7 @@ fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
 
 /// Locks the directory so that no server starts during the check. Never creates the lock file: if
 /// that file doesn't exist, no server can be running.
-fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
+pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
     let path = directory.join(directory::LOCK);
     let file = match File::open(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -2,6 +2,7 @@
 
 use std::{io, sync::OnceLock};
 
+use rustix::io::Errno;
 use tokio::sync::Notify;
 
 /// A node's fatal error.
@@ -61,6 +62,11 @@ impl Failure {
             notified.await;
         }
     }
+}
+
+/// Like [`is_full`], for an error of which only the message is left.
+pub fn says_full(message: &str) -> bool {
+    [Errno::NOSPC, Errno::DQUOT].into_iter().any(|code| message.contains(&io::Error::from(code).to_string()))
 }
 
 /// Whether the error means a full disk or an exceeded quota.

@@ -10,7 +10,7 @@
 
 use std::{
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -20,12 +20,15 @@ use std::{
 
 use openraft_rt::AsyncRuntime;
 use ringfence_replica::{Stopping, blocking};
+use rustix::fs::StatVfs;
 use tokio::sync::Notify;
 
-use super::{DataPlace, runtime::Runtime};
+use super::{DataPlace, failure::is_full, runtime::Runtime};
 
 /// The interval between periodic checks of the free space. Writes can trigger additional checks.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
+/// With fewer free inodes, the disk counts as full: a snapshot and a start both create files.
+const INODES_MIN: u64 = 4;
 
 /// Monitors the free space on a node's disk. Clones share their state.
 #[derive(Clone)]
@@ -40,6 +43,8 @@ struct Inner {
     /// Bytes free at the last check.
     free: AtomicU64,
     full: AtomicBool,
+    /// Whether this member's own snapshot may use the reserve.
+    is_lent: AtomicBool,
     /// The bytes of entries appended since the last check.
     appended: AtomicU64,
     check: Notify,
@@ -78,6 +83,7 @@ impl FreeSpace {
             reserve,
             free: AtomicU64::new(free),
             full: AtomicBool::new(free < reserve),
+            is_lent: AtomicBool::new(false),
             appended: AtomicU64::new(0),
             check: Notify::new(),
             changed: Notify::new(),
@@ -100,6 +106,25 @@ impl FreeSpace {
     /// last check.
     pub fn holds(&self, bytes: u64) -> bool {
         self.free_bytes() >= self.inner.reserve.saturating_add(bytes)
+    }
+
+    /// Whether this member may write a snapshot of this size.
+    pub fn holds_snapshot(&self, bytes: u64) -> bool {
+        let is_lent = self.inner.is_lent.load(Ordering::Acquire);
+        self.holds(bytes) || (is_lent && self.free_bytes() >= bytes.saturating_add(self.inner.reserve / 8))
+    }
+
+    /// Lets snapshots use most of the reserve, or stops that. Only a snapshot can free the log.
+    pub fn lend_reserve(&self, is_lent: bool) {
+        self.inner.is_lent.store(is_lent, Ordering::Release);
+    }
+
+    /// Asks the file system now, and returns the free bytes.
+    pub async fn refresh(&self) -> u64 {
+        if let Some(free) = self.ask().await {
+            self.inner.free.store(free, Ordering::Release);
+        }
+        self.free_bytes()
     }
 
     /// Counts bytes that were appended to the log. Once they add up to a sixteenth of the reserve,
@@ -160,6 +185,13 @@ impl FreeSpace {
         loop {
             let free = self.free_bytes();
             match transition {
+                Some(Transition::Full) if free == 0 && lacks_inodes(&self.inner.place) => {
+                    tracing::error!(
+                        "the disk is full, because it has no free inodes (see df -i): this node refuses entries and \
+                         gives up leadership until files are deleted"
+                    );
+                    observer.filled();
+                }
                 Some(Transition::Full) => {
                     tracing::error!(
                         free,
@@ -193,26 +225,49 @@ pub fn enough(reserve: u64) -> u64 {
     reserve.saturating_add(reserve / 4)
 }
 
-/// Returns the bytes available to this user on the data's file system. This call blocks.
+/// Returns the bytes available to this user on the data's file system, or 0 if it has no inodes
+/// left. This call blocks.
 ///
 /// # Errors
 /// If the file system doesn't report its free space.
 pub fn free_bytes(place: &DataPlace) -> io::Result<u64> {
     match place {
-        DataPlace::Directory(path) => free_at(path.clone()),
+        DataPlace::Directory(path) => free_at(path),
         DataPlace::Memory(disk) => Ok(disk.room()),
     }
 }
 
-/// Returns the free bytes like [`free_bytes`]. If `path` doesn't exist yet, uses its nearest
-/// existing ancestor.
-fn free_at(mut path: PathBuf) -> io::Result<u64> {
-    while !path.exists() && path.pop() {}
-    if path.as_os_str().is_empty() {
-        path.push(".");
+/// Whether the data's file system has run out of inodes. This call blocks.
+pub fn lacks_inodes(place: &DataPlace) -> bool {
+    let DataPlace::Directory(path) = place else { return false };
+    file_system(path).is_ok_and(|(path, system)| !has_inodes(&path, &system))
+}
+
+/// Returns the size of the data's file system, if it reports one. This call blocks.
+pub fn volume_bytes(place: &DataPlace) -> Option<u64> {
+    let DataPlace::Directory(path) = place else { return None };
+    let (_, system) = file_system(path).ok()?;
+    Some(system.f_blocks.saturating_mul(system.f_frsize)).filter(|bytes| *bytes > 0)
+}
+
+fn free_at(path: &Path) -> io::Result<u64> {
+    let (path, system) = file_system(path)?;
+    Ok(if has_inodes(&path, &system) { system.f_bavail.saturating_mul(system.f_frsize) } else { 0 })
+}
+
+fn has_inodes(path: &Path, system: &StatVfs) -> bool {
+    match (system.f_files, system.f_favail) {
+        (0, _) => true,
+        // A file system without a limit may report 0 too, so try it.
+        (_, 0) => !tempfile::tempfile_in(path).is_err_and(|error| is_full(&error)),
+        (_, free) => free >= INODES_MIN,
     }
-    let system = rustix::fs::statvfs(&path)?;
-    Ok(system.f_bavail.saturating_mul(system.f_frsize))
+}
+
+/// Returns `path` or its nearest existing ancestor, and the figures of its file system.
+fn file_system(path: &Path) -> io::Result<(PathBuf, StatVfs)> {
+    let existing = path.ancestors().find(|above| above.exists()).unwrap_or(Path::new("."));
+    Ok((existing.to_owned(), rustix::fs::statvfs(existing)?))
 }
 
 #[cfg(all(test, not(madsim)))]
@@ -269,7 +324,7 @@ mod tests {
     #[test]
     fn a_directory_that_does_not_exist_yet_has_free_space() {
         let temporary = tempfile::tempdir().expect("a directory");
-        assert!(free_at(temporary.path().join("a/b/c")).expect("free") > 0);
-        assert!(free_at(PathBuf::from("not-there-at-all")).expect("free") > 0);
+        assert!(free_at(&temporary.path().join("a/b/c")).expect("free") > 0);
+        assert!(free_at(Path::new("not-there-at-all")).expect("free") > 0);
     }
 }

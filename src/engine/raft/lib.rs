@@ -39,8 +39,12 @@ mod promotion;
 mod quorum;
 #[cfg(madsim)]
 pub mod read_log;
+#[cfg(not(madsim))]
+pub mod readdress;
 mod readmission;
 mod replaced;
+#[cfg(not(madsim))]
+pub mod reclaim;
 #[cfg(not(madsim))]
 pub mod restore;
 pub mod restored;

@@ -43,7 +43,7 @@ pub enum NotReady {
     #[error("{REMOVED}")]
     Removed,
     /// The member's disk is full. It accepts no more entries, so it can't answer fresh reads.
-    #[error("the disk is full: this member applies no writes until there is room")]
+    #[error("the disk is full: this member applies no writes until there is room, in bytes and in inodes")]
     DiskFull,
     /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]

@@ -1,4 +1,4 @@
-//! Runs the commands that need no server: restoring a backup, and checking a data directory.
+//! Runs the commands that need no server: `restore`, `readdress` and `check`.
 
 use std::{
     ffi::OsString,
@@ -45,7 +45,7 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         revision_jump: matches.get_one("revision-jump").copied(),
     };
     report_damage_behind_panics(file);
-    match restore::restore(file, directory, &founding) {
+    match restore::restore(file, directory, &founding).inspect(warn_if_stale) {
         Ok(restored) if matches.get_flag("json") => say(&restored_object(&founding, &restored, directory).to_string()),
         Ok(restored) => {
             say(&restored_lines(&founding, &restored, directory));
@@ -57,6 +57,45 @@ pub fn restore(matches: &ArgMatches) -> ExitCode {
         }
         Err(error) => return failed(&error.to_string()),
     }
+    ExitCode::SUCCESS
+}
+
+fn warn_if_stale(Restored { backup, .. }: &Restored) {
+    // Only backups name the version that wrote them.
+    if backup.stale && backup.version.is_empty() {
+        eprintln!(
+            "ringfenced: warning: the source may lack acknowledged writes: any after revision {} ({}) are missing. One \
+             member's files end early if the member lagged, if they were copied while it ran, or if they are damaged",
+            backup.revision,
+            wall_time(backup.taken_wall_ms),
+        );
+    } else if backup.stale {
+        eprintln!(
+            "ringfenced: warning: the backup is stale: no leader confirmed it, so it may lack acknowledged writes"
+        );
+    }
+}
+
+/// Runs `ringfenced readdress`.
+pub fn readdress(matches: &ArgMatches) -> ExitCode {
+    let settings = match offline::load_readdress(matches, typed::variable) {
+        Ok(settings) => settings,
+        Err(error) => return wrong_configuration(&error),
+    };
+    let Some(directory) = settings.data_dir() else { return failed("the data directory is missing") };
+    let members = match ringfence_raft::readdress::readdress(directory, &settings.node, &settings.members) {
+        Ok(members) => members,
+        Err(error) => return failed(&error.to_string()),
+    };
+    for Member { id, client_address, peer_address, .. } in &members {
+        let is_listed = settings.members.iter().any(|listed| listed.id == *id);
+        let note = if is_listed { "" } else { " (unchanged: members doesn't list it)" };
+        say(&format!("node {id}: clients at {client_address}, members at {peer_address}{note}"));
+    }
+    for listed in settings.members.iter().filter(|listed| members.iter().all(|member| member.id != listed.id)) {
+        say(&format!("node {}: ignored, because this directory knows no such member", listed.id));
+    }
+    say("next: do the same on every other member, with the same list, and start them");
     ExitCode::SUCCESS
 }
 
@@ -88,6 +127,7 @@ fn restored_object(founding: &Founding, restored: &Restored, directory: &Path) -
         "backup_cluster_id": format!("{:016x}", restored.backup.cluster),
         "backup_revision": restored.backup.revision,
         "backup_taken_wall_ms": restored.backup.taken_wall_ms,
+        "backup_stale": restored.backup.stale,
         "users_without_password": restored.without_password,
     })
 }

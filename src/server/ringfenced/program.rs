@@ -11,7 +11,8 @@ use ringfence_input::typed;
 use ringfence_listen::open_files;
 use ringfence_raft::{
     Ending,
-    free_space::{enough, free_bytes},
+    free_space::{enough, free_bytes, lacks_inodes},
+    reclaim,
 };
 use ringfence_server::{
     config::{
@@ -49,6 +50,7 @@ pub fn main() -> ExitCode {
     let matches = command().get_matches();
     match matches.subcommand() {
         Some(("restore", matches)) => return offline::restore(matches),
+        Some(("readdress", matches)) => return offline::readdress(matches),
         Some(("check", matches)) => return offline::check(matches),
         Some(("completions", matches)) => return documents::completions(command(), matches),
         Some(("man-pages", matches)) => return documents::man_pages(command(), matches),
@@ -188,19 +190,22 @@ async fn run_once(loaded: &Loaded, signals: &mut Signals) -> Option<ExitCode> {
     if stop(&server, signals).await { code } else { Some(ExitCode::FAILURE) }
 }
 
-/// Waits until the disk has enough free space again.
+/// Waits until the disk has enough free space for a start. The running member then frees more.
 async fn wait_for_space(settings: &Settings) {
-    let wanted = enough(settings.node.disk_reserve_bytes);
-    report_error(
-        settings,
-        &format!("waiting until {wanted} bytes are free on the data disk; the server then restarts by itself"),
-    );
+    let wanted = enough(settings.node.disk_reserve_bytes).min(reclaim::START_BYTES);
+    let what = match lacks_inodes(&settings.node.data) {
+        true => "the data disk has free inodes (see df -i)".to_owned(),
+        false => format!("{wanted} bytes are free on the data disk"),
+    };
+    report_error(settings, &format!("waiting until {what}; the server then restarts by itself"));
+    let node = settings.node.clone();
+    let _ = tokio::task::spawn_blocking(move || reclaim::while_stopped(&node)).await;
     loop {
+        tokio::time::sleep(DISK_POLL_INTERVAL).await;
         let place = settings.node.data.clone();
         // If the free space can't be read, the next start reports the error.
-        match tokio::task::spawn_blocking(move || free_bytes(&place)).await {
-            Ok(Ok(free)) if free < wanted => tokio::time::sleep(DISK_POLL_INTERVAL).await,
-            _ => break,
+        if !matches!(tokio::task::spawn_blocking(move || free_bytes(&place)).await, Ok(Ok(free)) if free < wanted) {
+            break;
         }
     }
     tracing::info!("the disk has free space again");

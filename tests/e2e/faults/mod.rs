@@ -6,5 +6,7 @@ mod failing_disk;
 mod late_requests;
 mod lost_disks;
 mod overloaded;
+mod rolled_back;
+mod small_volumes;
 mod under_load;
 mod unreachable;

@@ -1,6 +1,7 @@
 //! Tests an operator's tasks: start, stop, secure, monitor, resize, back up and restore a cluster.
 
 mod access;
+mod addresses;
 mod audit;
 mod authorization;
 mod backups;

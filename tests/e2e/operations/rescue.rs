@@ -1,7 +1,7 @@
 //! Rescuing a cluster with a restore. The data of the only surviving member become a new cluster,
 //! the other members join that cluster by themselves, and no restore repeats a token.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, process::Command};
 
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{
@@ -61,6 +61,13 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
     assert!(refused.to_string().contains("--stale"), "{refused}");
     cli.text(&["backup", "--stale", path(&backup)]).await;
     save_as_etcdctl(&cluster, &snapshot).await;
+    for file in [path(&backup), path(&snapshot)] {
+        assert!(cli.text(&["backup", "inspect", file]).await.contains("no leader confirmed"), "{file}");
+        let summary = cli.object(&["backup", "inspect", file]).await;
+        assert!(summary["stale"] == true && summary["format"] == 1, "{summary}");
+        let (_, said) = restore(&TestCluster::prepare(Cluster::builder().name("other").nodes(1)), file, &[]).await;
+        assert!(said.contains("no leader confirmed"), "{said}");
+    }
 
     let data = path(cluster.node(1).data());
     let early = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
@@ -94,6 +101,39 @@ async fn restoring_a_directory_replays_its_log_and_restoring_a_snapshot_does_not
         assert_eq!(new.raw(1).get("early").await.unwrap().as_deref(), Some("v"));
         assert_eq!(new.raw(1).get("late").await.unwrap().as_deref(), late);
     }
+}
+
+#[tokio::test]
+async fn a_copy_of_a_running_members_directory_is_restored_in_any_order_of_files() {
+    let builder = TestCluster::steady(1).setting("snapshot_entries", 100).setting("keep_entries", 0);
+    let (cluster, mut written) = (TestCluster::of(builder).await, 0);
+    let mut node = cluster.raw(1);
+    for (order, writes) in [
+        (["log", "log.synced", "snapshots"], 1),
+        (["log", "log.synced", "snapshots"], 80),
+        (["log.synced", "snapshots", "log"], 80),
+    ] {
+        let (copy, before) = (tempfile::tempdir().unwrap(), written + writes);
+        for name in order {
+            for _ in 0..writes {
+                written += 1;
+                until("a write", async || node.put("k", &written.to_string()).await).await;
+            }
+            // cp fails if a file vanishes meanwhile.
+            cluster.node(1).pause().await.unwrap();
+            let copied = Command::new("cp").arg("-a").arg(cluster.node(1).data().join(name)).arg(copy.path()).status();
+            assert!(copied.unwrap().success());
+            cluster.node(1).resume().await.unwrap();
+        }
+        let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
+        let (code, said) = restore(&new, path(copy.path()), &[]).await;
+        assert!(code == Some(0) && said.contains("may lack acknowledged writes"), "{order:?}: {said}");
+        new.revive(1).await;
+        let found: u64 = until("a read", async || new.raw(1).get("k").await).await.unwrap().parse().unwrap();
+        assert!((before..=written).contains(&found), "{order:?}: {found} of {written}");
+    }
+    let backup = cluster.directory().join("backup");
+    assert_eq!(Cli::of(&cluster).object(&["backup", path(&backup)]).await["stale"], false);
 }
 
 #[tokio::test]

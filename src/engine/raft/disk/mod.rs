@@ -160,7 +160,7 @@ fn write_identity(engine: &dyn LogEngine, settings: &NodeSettings) -> io::Result
 
 /// Checks that the stored identity belongs to this node, and that this release can read the data's
 /// format.
-fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
+pub(crate) fn expect_own(found: &pb::Identity, settings: &NodeSettings, path: &Path) -> Result<(), StartError> {
     let path = path.to_owned();
     if found.format > FORMAT {
         return Err(StartError::NewerFormat { path, found: found.format, newest: FORMAT });
@@ -178,6 +178,6 @@ fn damaged(Flaw { file, what }: Flaw) -> StartError {
     StartError::Damaged { place: file.display().to_string(), what }
 }
 
-fn start_error(path: &Path, error: io::Error) -> StartError {
+pub(crate) fn start_error(path: &Path, error: io::Error) -> StartError {
     Flaw::of(&error, path).map_or_else(|| StartError::Io { path: path.to_owned(), error }, damaged)
 }

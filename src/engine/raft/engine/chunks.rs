@@ -43,6 +43,11 @@ impl Joined {
         Ok(())
     }
 
+    /// Whether the chunks so far have the record's length.
+    pub fn is_complete(&self) -> bool {
+        self.bytes.len() == self.length
+    }
+
     /// Returns the assembled record and resets `self`; `None` if no chunk was added.
     ///
     /// # Errors
@@ -52,7 +57,7 @@ impl Joined {
         if joined.next_chunk == 0 {
             return Ok(None);
         }
-        if joined.bytes.len() != joined.length {
+        if !joined.is_complete() {
             return Err(incomplete(joined.index, "is cut off"));
         }
         Ok(Some((joined.index, joined.bytes.freeze())))

@@ -14,13 +14,16 @@
 
 use std::{
     cell::RefCell,
-    fs, io,
+    fs::{self, File},
+    io,
     ops::Range,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 pub use super::sled::create;
 use super::{
@@ -30,7 +33,11 @@ use super::{
     sync_marker::{self, Marked, SyncMarker},
     tail::{self, Tail},
 };
-use crate::snapshots::files::sync_parent;
+use crate::{disk::directory::give_all_to_owner, snapshots::files::sync_parent};
+
+/// A record up to this size is one change in the database, so writing it over another such record
+/// is atomic.
+pub const ATOMIC_RECORD_BYTES: usize = super::sled::CHUNK_BYTES - super::chunks::LENGTH_BYTES;
 
 thread_local! {
     /// The database that this thread is opening.
@@ -52,18 +59,18 @@ pub struct DiskEngine {
     log: Mutex<Log>,
     /// The database's directory.
     path: PathBuf,
-    open_files: OpenFiles,
 }
 
 struct Log {
     database: Database,
     marker: SyncMarker,
+    open_files: OpenFiles,
 }
 
 impl Log {
     /// Ends the current batch: makes the batch durable, and then records its number in the marker.
     fn sync(&mut self) -> io::Result<()> {
-        let Self { database, marker } = self;
+        let Self { database, marker, .. } = self;
         database.end_batch()?;
         marker.note(Marked { number: database.number(), id: database.id(), digest: Some(database.digest()) })
     }
@@ -97,7 +104,8 @@ impl DiskEngine {
             database.replay(tail.writes(), tail.last)?;
         }
         database.prepare()?;
-        Ok(Self { log: Mutex::new(Log { database, marker }), path: path.to_owned(), open_files: OpenFiles::of(path)? })
+        remove_copy(path)?;
+        Ok(Self { log: Mutex::new(Log { database, marker, open_files: OpenFiles::of(path)? }), path: path.to_owned() })
     }
 
     /// Deletes an older release's `log.tail`, which [`Self::open`] has copied into the database.
@@ -117,6 +125,23 @@ impl DiskEngine {
         fs::remove_file(&tail)?;
         tracing::info!("the entries of log.tail have moved into the log's database");
         sync_parent(&tail)
+    }
+}
+
+/// Deletes the database beside the log: an unfinished copy, or the one that a copy has replaced.
+fn remove_copy(path: &Path) -> io::Result<()> {
+    let copy = beside(path, ".new");
+    if !copy.try_exists()? {
+        return Ok(());
+    }
+    // The exchange of the two names must be durable first.
+    sync_parent(path)?;
+    let file = File::options().write(true).open(copy.join("db"));
+    fs::remove_dir_all(&copy)?;
+    match file {
+        // sled may keep the file open for long, and with it the space.
+        Ok(file) if file.metadata()?.nlink() == 0 => file.set_len(0),
+        _ => Ok(()),
     }
 }
 
@@ -184,9 +209,33 @@ impl LogEngine for DiskEngine {
         Ok(next)
     }
 
+    /// sled shortens its file only while it is being written to. So this copies the log into a new
+    /// database, and exchanges the two directories atomically. After a crash, either one is whole.
+    fn shrink(&self, first: u64, room: u64) -> io::Result<()> {
+        let (mut log, copy) = (self.log.lock(), beside(&self.path, ".new"));
+        if self.path.is_symlink() || !log.database.copy_fits(first, room.min(self.disk_bytes() / 2))? {
+            return Ok(());
+        }
+        log.sync()?;
+        log.open_files.verify()?;
+        let give_to_owner = || self.path.parent().map_or(Ok(()), give_all_to_owner);
+        let exchange = || renameat_with(CWD, &copy, CWD, &self.path, RenameFlags::EXCHANGE).map_err(io::Error::from);
+        if let Err(error) = log.database.copy_to(&copy, first).and_then(|()| give_to_owner()).and_then(|()| exchange())
+        {
+            tracing::warn!(%error, "the log's file keeps its size, because it can't be replaced with a smaller copy");
+            return remove_copy(&self.path);
+        }
+        sync_parent(&self.path)?;
+        log.database = Database::open(&self.path)?;
+        log.open_files = OpenFiles::of(&self.path)?;
+        log.sync()?;
+        remove_copy(&self.path)?;
+        give_to_owner()
+    }
+
     fn verify(&self) -> Result<(), Flaw> {
-        self.open_files.verify()?;
         let mut log = self.log.lock();
+        log.open_files.verify()?;
         let overwritten = if log.database.was_emptied() {
             self.path.join("db")
         } else if Marked::read(&self.path).is_ok_and(|found| found != log.marker.marked()) {

@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 
 use super::{DiskEngine, create, damage_behind_panic};
-use crate::engine::{Flaw, LogEngine, Mark, Write};
+use crate::engine::{Flaw, LogEngine, Mark, Write, salvage::Salvaged};
 
 /// The smallest segment size that any release used. Small segments make sled reuse the space in its
 /// file sooner.
@@ -275,5 +275,64 @@ fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
             }
             assert_eq!(engine.verify().unwrap_err().file, directory.path().join(name));
         }
+    }
+}
+
+#[test]
+fn shrinking_frees_the_purged_records_and_survives_a_crash_at_each_step() {
+    let (directory, engine) = with_small_segments();
+    sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
+    let mut next = 0;
+    while engine.disk_bytes() < 12 << 20 {
+        sync(&engine, &[append(next, 100_000)]);
+        next += 1;
+    }
+    let (before, all) = (crashed(directory.path()), records(&engine));
+    let kept = &all[all.len() - 2..];
+    engine.shrink(next - 2, 1 << 20).unwrap();
+    assert!(records(&engine) == all, "there is no room for the copy");
+    engine.shrink(next - 2, u64::MAX).unwrap();
+    assert!(engine.disk_bytes() <= 4 << 20 && records(&engine) == kept, "{}", engine.disk_bytes());
+    assert_eq!(engine.verify(), Ok(()));
+
+    // Crash just before and just after the exchange, with the marker from before it.
+    for (is_exchanged, expected) in [(false, &all[..]), (true, kept)] {
+        let (image, after) = (crashed(before.path()), crashed(directory.path()));
+        let (log, copy) = (image.path().join("log"), image.path().join("log.new"));
+        if is_exchanged {
+            fs::rename(&log, &copy).unwrap();
+        }
+        fs::rename(after.path().join("log"), if is_exchanged { &log } else { &copy }).unwrap();
+        let reopened = open(image.path()).unwrap();
+        assert!(records(&reopened) == expected && !copy.exists());
+        assert_eq!(reopened.mark(Mark::Vote).unwrap().unwrap(), "vote");
+    }
+    sync(&engine, &[append(next, 10)]);
+    assert_eq!(open(crashed(directory.path()).path()).unwrap().bounds().unwrap(), Some((next - 2, next)));
+}
+
+#[test]
+fn a_copy_whose_segments_date_from_different_moments_is_salvaged() {
+    let (directory, engine) = with_small_segments();
+    let size = |index: u64| [30, 300, 3000, 9000][index as usize % 4];
+    let write = |indexes: std::ops::Range<u64>| indexes.for_each(|index| sync(&engine, &[append(index, size(index))]));
+    write(0..400);
+    // After a purge, sled writes into the middle of its file.
+    sync(&engine, &[Write::Remove { indexes: 0..300 }]);
+    write(400..500);
+    let is_torn = |directory: &Path| Salvaged::read(&directory.join("log")).unwrap().is_torn();
+    assert_eq!(is_torn(directory.path()), Some(false));
+    let mut torn = Vec::new();
+    for segment in 0..engine.disk_bytes().div_ceil(SEGMENT_BYTES as u64) {
+        let file = fs::read(directory.path().join("log/db")).unwrap();
+        torn.extend(file.chunks(SEGMENT_BYTES).nth(segment as usize).unwrap_or_default());
+        write(500 + segment * 3..503 + segment * 3);
+    }
+    let copy = crashed(directory.path());
+    fs::write(copy.path().join("log/db"), torn).unwrap();
+    assert_eq!(is_torn(copy.path()), Some(true));
+    let salvaged = Salvaged::read(&copy.path().join("log")).unwrap();
+    for index in 300..500 {
+        assert!(salvaged.record(index) == Some(record(index, size(index))), "{index}");
     }
 }

@@ -19,6 +19,8 @@ mod io_threads;
 pub(crate) mod layout;
 pub mod memory;
 pub mod rules;
+#[cfg(not(madsim))]
+pub(crate) mod salvage;
 mod sled;
 mod sync_marker;
 mod tail;
@@ -140,6 +142,15 @@ pub trait LogEngine: Send + Sync + 'static {
     /// # Errors
     /// Any I/O error from the disk.
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64>;
+
+    /// Returns unused space to the file system, and may drop the purged records below `first`. Does
+    /// nothing if that would need more than `room` bytes meanwhile, or gain little.
+    ///
+    /// # Errors
+    /// Any I/O error that leaves the engine unusable.
+    fn shrink(&self, _first: u64, _room: u64) -> io::Result<()> {
+        Ok(())
+    }
 
     /// Checks that a restart would find the data that this engine has written. Only the writing
     /// thread may call this method.

@@ -53,7 +53,7 @@ use crate::{failure::is_full, snapshots::files::sync_parent};
 /// was created with, which was 512 KiB in older releases.
 const SEGMENT_BYTES: usize = 2 << 20;
 /// The maximum size of a value in sled. Larger records are cut into chunks (rule 3).
-const CHUNK_BYTES: usize = 4 << 10;
+pub const CHUNK_BYTES: usize = 4 << 10;
 /// The minimum number of chunks that one step of a purge removes. A purge proceeds in small steps,
 /// called slices, so that the next batch has to wait for at most one slice.
 const SLICE_CHUNKS_MIN: usize = 16;
@@ -66,9 +66,9 @@ const CACHE_BYTES: u64 = 4 << 20;
 const LOCK_ATTEMPTS: u32 = 500;
 
 /// The key in the marks tree that stores the number of the most recently begun batch.
-const NUMBER: &[u8] = b"syncs";
+pub const NUMBER: &[u8] = b"syncs";
 /// The key in the marks tree that stores the log's random id.
-const ID: &[u8] = b"id";
+pub const ID: &[u8] = b"id";
 
 #[derive(Clone, Copy)]
 enum Tree {
@@ -189,6 +189,45 @@ impl Database {
             self.checking_space(|database| database.change(Tree::Marks, ID, Some(&id.to_be_bytes())))?;
         }
         self.end_batch()
+    }
+
+    /// Whether a copy of the records from index `first` on would take at most `bytes_max`.
+    ///
+    /// # Errors
+    /// If the disk can't be read.
+    pub fn copy_fits(&self, first: u64, bytes_max: u64) -> io::Result<bool> {
+        let mut bytes = 2 * SEGMENT_BYTES as u64;
+        for chunk in self.chunks(first..u64::MAX) {
+            // sled writes each chunk about four times, with its key and a header.
+            bytes += 4 * (chunk?.1.len() as u64 + 64);
+            if bytes > bytes_max {
+                break;
+            }
+        }
+        Ok(bytes <= bytes_max)
+    }
+
+    /// Creates a durable database at `path`, with the marks and the records from index `first` on.
+    /// The copy counts as this log's next batch, so the present sync marker fits both databases.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub fn copy_to(&self, path: &Path, first: u64) -> io::Result<()> {
+        fs::create_dir(path)?;
+        let mut copy = Self::open(path)?;
+        copy.number = self.number;
+        for mark in &self.marks {
+            let (key, value) = mark?;
+            if key != NUMBER {
+                copy.change(Tree::Marks, &key, Some(&value))?;
+            }
+        }
+        for chunk in self.chunks(first..u64::MAX) {
+            let (key, value) = chunk?;
+            copy.budget.stored(parse_key(&key)?.0, value.len());
+            copy.change(Tree::Log, &key, Some(&value))?;
+        }
+        copy.end_batch()
     }
 
     /// The log's id. `None` if the database is new, or was created by a release that stored no id.
@@ -432,7 +471,7 @@ fn checksum(key: &[u8], value: Option<&[u8]>) -> u64 {
 
 /// Reads the segment size that a database was created with from its `conf` file. If that file were
 /// empty, sled itself wouldn't notice, and would accept any segment size.
-fn segment_bytes(path: &Path) -> io::Result<usize> {
+pub fn segment_bytes(path: &Path) -> io::Result<usize> {
     if !path.join("db").exists() {
         return Ok(SEGMENT_BYTES);
     }

@@ -197,6 +197,16 @@ impl LogStore {
         self.shared.engine.disk_bytes()
     }
 
+    /// Returns the space of purged entries to the file system, if that is possible with `room` free
+    /// bytes. Other writes wait meanwhile.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn shrink(&self, room: u64) -> io::Result<()> {
+        self.submit(|done| Job::Shrink { room, done }).await?;
+        self.submit(|done| Job::Sync { done }).await
+    }
+
     /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
     pub async fn close(&self) {
         let (done, synced) = tokio::sync::oneshot::channel();

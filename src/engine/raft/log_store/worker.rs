@@ -64,6 +64,13 @@ pub enum Job {
         /// Notified when the mark is durable.
         done: Done,
     },
+    /// Shrinks the log's file after this batch.
+    Shrink {
+        /// The free bytes on the disk.
+        room: u64,
+        /// Notified just before the shrinking begins.
+        done: Done,
+    },
     /// Waits for all earlier jobs.
     Sync {
         /// Notified when all earlier jobs are durable.
@@ -112,6 +119,8 @@ pub struct Worker {
     progress: Arc<dyn Progress>,
     /// The indexes of the purged entries that are still on the disk.
     removing: Range<u64>,
+    /// The `room` of a [`Job::Shrink`] in the current batch.
+    shrinks_within: Option<u64>,
 }
 
 impl Worker {
@@ -124,7 +133,7 @@ impl Worker {
         first: u64,
         progress: Arc<dyn Progress>,
     ) -> Self {
-        Self { engine, failure, stall, progress, removing: first..first }
+        Self { engine, failure, stall, progress, removing: first..first, shrinks_within: None }
     }
 
     /// Runs these jobs and notifies their waiters.
@@ -214,6 +223,7 @@ impl Worker {
             }
         }
         if result.is_ok() {
+            self.shrink();
             self.remove_some();
         }
     }
@@ -250,6 +260,10 @@ impl Worker {
                 self.removing.end = self.removing.end.max(upto.saturating_add(1));
                 waiters.push(Waiter::Other(done));
             }
+            Job::Shrink { room, done } => {
+                self.shrinks_within = Some(room);
+                waiters.push(Waiter::Other(done));
+            }
             Job::Sync { done } => waiters.push(Waiter::Other(done)),
         }
         last
@@ -269,6 +283,15 @@ impl Worker {
             self.failure.set_by_disk("the log can't be written", error);
         }
         result
+    }
+
+    fn shrink(&mut self) {
+        let Some(room) = self.shrinks_within.take() else { return };
+        self.stall.begun();
+        if let Err(error) = self.engine.shrink(self.removing.end, room) {
+            self.failure.set_by_disk("the log can't be rewritten", &error);
+        }
+        self.stall.ended();
     }
 
     fn remove_some(&mut self) {

@@ -20,7 +20,7 @@ use super::{
     comparison::{Checkpoints, Comparison},
     disk::{self, Disk},
     eligibility::Eligibility,
-    failure::{Ending, Failure},
+    failure::{Ending, Failure, says_full},
     founding::Founder,
     free_space::FreeSpace,
     growth::Growth,
@@ -196,6 +196,8 @@ impl Node {
         let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
         let Network { pool, participation, reply_timeout: patience, alarms, confirmations, .. } = network.clone();
         let stopping = Stopping::new();
+        #[cfg(not(madsim))]
+        crate::reclaim::start(&disk, raft.clone(), replica.clone(), stopping.clone());
         let administrator = Administrator {
             raft: raft.clone(),
             pool: pool.clone(),
@@ -424,9 +426,9 @@ fn watch_for_failure(raft: &Raft, failure: Arc<Failure>, free_space: FreeSpace) 
         let ended = metrics.borrow_watched().running_state.clone();
         match ended {
             Ok(()) | Err(Fatal::<TypeConfig>::Stopped) => {}
-            // openraft keeps an I/O error's message but not its kind, so check the free space to
-            // recognize a full disk.
-            Err(Fatal::StorageError(error)) if free_space.is_used_up().await => {
+            // openraft keeps an I/O error's message but not its kind. The free space alone doesn't
+            // show a full disk, because a failed snapshot is removed.
+            Err(Fatal::StorageError(error)) if says_full(&error.to_string()) || free_space.is_used_up().await => {
                 failure.set_full(format!("raft has stopped: {error}"));
             }
             Err(fatal) => failure.set(format!("raft has stopped: {fatal}")),

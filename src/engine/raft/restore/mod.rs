@@ -34,6 +34,7 @@ use super::{
 };
 
 mod error;
+mod file_copy;
 mod survivor;
 
 pub use error::RestoreError;

@@ -15,7 +15,10 @@ use ringfence_codec::backup_etcd::Restored as Found;
 use ringfence_core::{State, levels::LEVEL_NEWEST, query::Stats};
 use ringfence_proto::storage::BackupHeader;
 
-use super::error::{RestoreError, unreadable};
+use super::{
+    error::{RestoreError, unreadable},
+    file_copy::{FileCopy, Replayed},
+};
 use crate::{
     check::{self, Examined},
     engine::LogEngine,
@@ -27,6 +30,33 @@ use crate::{
 /// Reads the data directory `source` without changing it. The directory's log is copied into
 /// `scratch`.
 pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
+    // sled may panic on a torn copy, so don't let it try.
+    if let Some(found) = read_copy(source, true)? {
+        return Ok(found);
+    }
+    match read_whole(source, scratch) {
+        Err(refusal @ RestoreError::Incomplete { .. }) => read_copy(source, false)?.ok_or(refusal),
+        read => read,
+    }
+}
+
+/// Reads `source` as a file copy, if [`FileCopy::is_torn`] equals `is_torn`. A directory that isn't
+/// torn has no reason to lack committed entries, so it is taken only if it has them all.
+fn read_copy(source: &Path, is_torn: bool) -> Result<Option<Found>, RestoreError> {
+    let _lock = check::lock(source)?;
+    let Some(copy) = FileCopy::open(source).filter(|copy| copy.is_torn == is_torn) else { return Ok(None) };
+    let Some(Replayed { state, wall_ms, snapshot, .. }) = copy.replay().filter(|it| is_torn || it.has_committed) else {
+        return Ok(None);
+    };
+    let mut found = fs::metadata(snapshot.unwrap_or_else(|| source.join("log.synced")))
+        .and_then(|file| found(copy.identity.cluster, copy.identity.node, &file, state))
+        .map_err(|error| unreadable(source.to_owned(), error))?;
+    found.header.taken_wall_ms = wall_ms.unwrap_or(found.header.taken_wall_ms);
+    Ok(Some(found))
+}
+
+/// Reads a directory on which its member could start.
+fn read_whole(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
     let copies = tempfile::tempdir_in(scratch).map_err(|error| RestoreError::Io { path: scratch.to_owned(), error })?;
     let Examined { report, log, lock: _lock } = check::examine(source, copies.path())?;
     let Some(log) = log.filter(|_| !report.refused && !report.unused) else {
@@ -77,6 +107,7 @@ fn found(cluster: u64, node: u64, file: &Metadata, state: State) -> io::Result<F
         return Err(io::Error::new(io::ErrorKind::Unsupported, what));
     }
     let taken_wall_ms = file.modified()?.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
-    let header = BackupHeader { cluster, node, revision: stats.revision, taken_wall_ms, ..BackupHeader::default() };
+    let header =
+        BackupHeader { cluster, node, revision: stats.revision, taken_wall_ms, stale: true, ..BackupHeader::default() };
     Ok(Found { header, state, without_password: Vec::new() })
 }

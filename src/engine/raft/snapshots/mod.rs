@@ -3,7 +3,8 @@
 //! A file counts as a snapshot only after four steps: write it under a temporary name, sync it,
 //! rename it, and sync the directory. The newest two snapshots are kept. If the newer one turns out
 //! to be damaged, the older one plus the log still give the same state, because the log is never
-//! purged beyond the older snapshot ([`super::log_store::LogStore::keep_above`]).
+//! purged beyond the older snapshot ([`super::log_store::LogStore::keep_above`]). Only a
+//! member that runs out of space gives the older one up.
 //!
 //! A file is verified at startup and before it is sent. A damaged file is never used or deleted.
 //! When the next snapshot is written, the damaged file is renamed and kept as evidence of a failing
@@ -393,6 +394,22 @@ fn covered(name: &str) -> Option<u64> {
 }
 
 impl Snapshots {
+    /// Verifies the newest snapshot, and removes the older ones to free their space. Returns the
+    /// last index that it covers.
+    ///
+    /// # Errors
+    /// If the newest snapshot is damaged, or the directory can't be written.
+    pub fn keep_only_newest(&self) -> io::Result<Option<u64>> {
+        let Some((_, newest)) = self.current() else { return Ok(None) };
+        drop(self.bytes(&newest)?);
+        // A newer file may appear meanwhile, and must stay.
+        let names = self.inner.files.list()?;
+        for older in names.iter().filter(|name| name.ends_with(SUFFIX) && **name < newest.name) {
+            self.inner.files.remove(older)?;
+        }
+        Ok(covered(&newest.name))
+    }
+
     /// The last index in the previous snapshot, if there is one. The log is kept above that index.
     pub fn previous_covered(&self) -> Option<u64> {
         let mut names = self.inner.files.list().ok()?;

@@ -165,7 +165,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
         self.growth.snapshot_tried();
         let bytes = self.replica.read(&Stats).map_or(0, |stats| stats.bytes);
-        if !force && !self.free_space.holds(bytes) {
+        if !force && !self.free_space.holds_snapshot(bytes) {
             tracing::warn!(bytes, "a snapshot is postponed: the disk has too little free space for it");
             return None;
         }

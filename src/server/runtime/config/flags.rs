@@ -27,6 +27,7 @@ Examples:
   ringfenced --config node1.toml                    a member of a cluster
   ringfenced --config node1.toml --check-config     print the effective configuration
   ringfenced restore FILE --config node1.toml       create the first member of a new cluster from a backup
+  ringfenced readdress --config node1.toml          store new addresses in a stopped member's data
   ringfenced check DATA_DIR                         check a member's data for damage
 
 Exit codes:
@@ -45,6 +46,7 @@ pub fn command() -> Command {
         .max_term_width(110)
         .args_conflicts_with_subcommands(true)
         .subcommand(offline::restore())
+        .subcommand(offline::readdress())
         .subcommand(offline::check())
         .arg(config_arg())
         .arg(

@@ -36,7 +36,8 @@ backup there. Start them together: they form one cluster, and become voters by t
 to serve. A restored member that reaches nobody for founding_wait_ms serves alone.
 The directory must be missing or empty; lost+found and the like don't count. If root restores, the directory's owner gets the files.
 
-FILE may also be the data directory of a stopped member, which isn't changed. Its whole log is applied, committed or not.
+FILE may also be the data directory of a stopped member, or a copy of a running member's. It isn't changed. Its log is applied as far as
+it can be read, committed or not.
 
 The revision jumps ahead, so that all new fencing tokens are greater than those of the old cluster and of earlier restores: by at least
 1000000000, and at least to the microseconds since 1970. Check the clock first. Earlier history counts as compacted, sessions get their
@@ -55,6 +56,18 @@ Exit codes:
   0  restored
   2  the command line or the configuration is wrong
   3  not restored: the backup is damaged or of a newer format, or the directory isn't empty or can't be written";
+
+const AFTER_READDRESS: &str = "\
+Replaces the members' addresses in this member's data directory with those in the setting members. Keys, sessions, locks and tokens stay.
+Stop all members, give all the same new list, run this command on each, and start them. It adds and removes no member, and is safe to repeat.
+
+Examples:
+  ringfenced readdress --config node1.toml
+
+Exit codes:
+  0  the directory has the listed addresses
+  2  the command line or the configuration is wrong
+  3  the directory is in use, missing, damaged or another member's, or can't be written";
 
 const AFTER_CHECK: &str = "\
 Reads the member and cluster ids, every record of the log, the vote and the marks, and every snapshot. No server may run on the directory. Nothing in
@@ -93,6 +106,13 @@ pub fn restore() -> Command {
     with_keys(command)
 }
 
+/// Defines the command `ringfenced readdress`.
+pub fn readdress() -> Command {
+    let command =
+        Command::new("readdress").about("Store the members' new addresses in a stopped member's data directory");
+    with_keys(command.after_help(AFTER_READDRESS).arg(config_arg()))
+}
+
 /// Defines the command `ringfenced check`.
 pub fn check() -> Command {
     Command::new("check")
@@ -126,21 +146,41 @@ fn json() -> Arg {
     Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print one JSON object")
 }
 
+/// Returns the given values without the TLS keys. These commands open no connections, and may be
+/// unable to read the TLS files: with systemd's credentials, only the running service can.
+fn without_tls(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Values, ConfigError> {
+    let given = arguments::given(Values::default(), matches, variable)?;
+    let mut values = Values::default();
+    for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
+        if let Some((value, origin)) = given.get(key.name) {
+            values.set(key.name, value.clone(), origin.clone());
+        }
+    }
+    Ok(values)
+}
+
+/// Loads the settings for `ringfenced readdress`, which needs `members` even with `join`.
+///
+/// # Errors
+/// See [`ConfigError`].
+pub fn load_readdress(
+    matches: &ArgMatches,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Settings, ConfigError> {
+    let settings = Settings::from_values(&without_tls(matches, variable)?)?;
+    if settings.members.is_empty() {
+        return Err(ConfigError::new("members is missing; list all members with their new addresses"));
+    }
+    Ok(settings)
+}
+
 /// Loads the settings of the member to restore. They are the server's settings, except that
 /// `members` is optional.
 ///
 /// # Errors
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
-    let given = arguments::given(Values::default(), matches, variable)?;
-    let mut values = Values::default();
-    // Skip the TLS keys. A restore opens no connections, and may be unable to read the TLS files:
-    // with systemd's credentials, only the running service can read them.
-    for key in KEYS.iter().filter(|key| !key.name.contains("_tls_")) {
-        if let Some((value, origin)) = given.get(key.name) {
-            values.set(key.name, value.clone(), origin.clone());
-        }
-    }
+    let mut values = without_tls(matches, variable)?;
     found_alone(&mut values);
     let settings = Settings::from_values(&values)?;
     if !settings.node.found_without.is_empty() {

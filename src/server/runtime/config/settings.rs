@@ -4,7 +4,7 @@ use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use ringfence_consensus::Member;
 use ringfence_listen::TlsFiles;
-use ringfence_raft::{DataPlace, NodeSettings};
+use ringfence_raft::{DataPlace, NodeSettings, free_space::volume_bytes};
 use ringfence_service::{AuditLog, JwtSettings, quotas::Most};
 
 use super::{
@@ -205,10 +205,9 @@ impl Settings {
         let elections_ms = FOUNDING_WAIT_ELECTIONS * settings.node.election_timeout_ms_max;
         settings.node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
         settings.node.snapshot_entries = snapshot_entries.unwrap_or(settings.node.snapshot_entries);
-        settings.node.snapshot_bytes = snapshot_bytes.unwrap_or(settings.node.snapshot_bytes);
         settings.node.keep_entries = keep_entries.unwrap_or(settings.node.keep_entries);
         settings.node.disk_reserve_bytes = disk_reserve_bytes.unwrap_or(settings.node.disk_reserve_bytes);
-        settings.history_bytes = history_bytes.unwrap_or(settings.history_bytes);
+        settings.fit_volume(snapshot_bytes, history_bytes);
         settings.state_bytes_max = state_bytes_max;
         settings.most_each = most_each;
         settings.audit_log = audit_log;
@@ -218,6 +217,18 @@ impl Settings {
         settings.log_format = log_format.unwrap_or(settings.log_format);
         settings.log_level = log_level.unwrap_or(settings.log_level);
         Some(settings)
+    }
+
+    /// Sets the two sizes that decide the disk usage. Their defaults shrink on a small volume.
+    ///
+    /// The log's file takes about seven times `snapshot_bytes`. The history is in up to three
+    /// snapshots, and in files of its own. So these shares leave almost half for the keys.
+    fn fit_volume(&mut self, snapshot_bytes: Option<u64>, history_bytes: Option<u64>) {
+        let usable =
+            volume_bytes(&self.node.data).map_or(u64::MAX, |all| all.saturating_sub(self.node.disk_reserve_bytes));
+        let share = |parts: u64| ((usable / parts) >> 20).max(1) << 20;
+        self.node.snapshot_bytes = snapshot_bytes.unwrap_or(self.node.snapshot_bytes.min(share(32)));
+        self.history_bytes = history_bytes.unwrap_or(self.history_bytes.min(share(12)));
     }
 
     /// Checks that the values are consistent with each other.

@@ -1,0 +1,139 @@
+//! A client notices a cluster that went back or was wiped, and raises no false alarm otherwise.
+
+use std::{fs, process::Command, time::Duration};
+
+use futures::future::join_all;
+use ringfence_client::{Error, GetOptions, Loss, SessionOptions, WatchItem, WatchOptions, Watcher};
+use ringfence_harness::{
+    TestCluster,
+    wait::{until, within},
+};
+
+/// Saves the only member's volume, as a storage system's snapshot would.
+async fn save_volume(cluster: &TestCluster) {
+    let node = cluster.node(1);
+    node.kill().await.unwrap();
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .arg(node.data())
+            .arg(cluster.directory().join("saved"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.revive(1).await;
+}
+
+async fn roll_back(cluster: &TestCluster) {
+    cluster.node(1).kill().await.unwrap();
+    fs::remove_dir_all(cluster.node(1).data()).unwrap();
+    fs::rename(cluster.directory().join("saved"), cluster.node(1).data()).unwrap();
+}
+
+async fn put(cluster: &TestCluster, value: &str, times: usize) {
+    let mut node = cluster.raw(1);
+    for _ in 0..times {
+        until("a write", async || node.put("k", value).await).await;
+    }
+}
+
+async fn next(watcher: &mut Watcher) -> Result<WatchItem, Error> {
+    within("the watch", watcher.next()).await.unwrap()
+}
+
+async fn snapshot(watcher: &mut Watcher) -> Vec<String> {
+    let item = next(watcher).await.unwrap();
+    let WatchItem::Snapshot { first: true, kvs, .. } = item else { panic!("{item:?}") };
+    kvs.iter().map(|kv| String::from_utf8_lossy(&kv.value).into_owned()).collect()
+}
+
+#[tokio::test]
+async fn watches_locks_and_sessions_notice_a_rollback() {
+    let cluster = TestCluster::of(TestCluster::steady(1)).await;
+    let (client, reader) = (cluster.client().await, cluster.client().await);
+    // No regular renewal is due during the test.
+    let options = || SessionOptions::new().ttl(Duration::from_secs(3600));
+    let early = client.open_session(options()).await.unwrap();
+    let kept = client.lock("kept").session(&early).acquire().await.unwrap();
+    put(&cluster, "saved", 1).await;
+    save_volume(&cluster).await;
+    put(&cluster, "lost", 10).await;
+    let late = client.open_session(options()).await.unwrap();
+    let lost = client.lock("lost").session(&early).acquire().await.unwrap();
+    let stored = reader.kv().get("k").await.unwrap().unwrap().mod_revision;
+    let mut changes = client.watch(WatchOptions::key("k")).await.unwrap();
+    let mut state = client.watch(WatchOptions::key("k").snapshot()).await.unwrap();
+    assert_eq!(snapshot(&mut state).await, ["lost"]);
+    let mut leaders = cluster.client().await.election("lost").observe();
+    assert!(within("a leader", leaders.next()).await.unwrap().unwrap().leader.is_some());
+
+    roll_back(&cluster).await;
+    cluster.revive(1).await;
+    assert_eq!(snapshot(&mut state).await, ["saved"]);
+    assert!(matches!(next(&mut changes).await, Err(Error::Compacted { .. })));
+    assert!(within("no leader", leaders.next()).await.unwrap().unwrap().leader.is_none());
+    assert_eq!(within("the session's loss", late.lost()).await, Loss::Expired);
+    tokio::select! {
+        biased;
+        loss = kept.lost() => panic!("{loss:?}"),
+        loss = within("the lock's loss", lost.lost()) => assert_eq!(loss, Loss::Revoked),
+    }
+    kept.release().await.unwrap();
+    assert_eq!(client.cluster_changes(), 1);
+    until("a client without watches to notice", async || {
+        let read = reader.kv().get("k").await;
+        if reader.cluster_changes() == 1 { Ok(()) } else { Err(read) }
+    })
+    .await;
+    let refused = cluster.client().await.watch(WatchOptions::key("k").after(stored)).await.unwrap_err();
+    assert_eq!(refused.kind(), "REVISION_FUTURE");
+}
+
+#[tokio::test]
+async fn a_watch_notices_a_rollback_after_the_cluster_has_passed_its_position_again() {
+    let cluster = TestCluster::of(TestCluster::steady(1)).await;
+    save_volume(&cluster).await;
+    put(&cluster, "lost", 3).await;
+    let mut state = cluster.client().await.watch(WatchOptions::key("k").snapshot()).await.unwrap();
+    assert_eq!(snapshot(&mut state).await, ["lost"]);
+    roll_back(&cluster).await;
+    // Block the client's only thread meanwhile.
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    cluster.node(1).spawn().unwrap();
+    std::thread::scope(|scope| scope.spawn(|| runtime().block_on(put(&cluster, "new", 6))).join().unwrap());
+    assert_eq!(snapshot(&mut state).await, ["new"]);
+}
+
+#[tokio::test]
+async fn restarts_and_concurrent_calls_are_no_rollback_but_a_wipe_is_noticed() {
+    let cluster = TestCluster::start(3).await;
+    let client = cluster.client().await;
+    let mut state = client.watch(WatchOptions::key("k").snapshot()).await.unwrap();
+    assert!(snapshot(&mut state).await.is_empty());
+    for id in cluster.ids() {
+        cluster.node(id).stop().await.unwrap();
+        let write = async |_| {
+            let revision = until("a write", async || client.kv().put("k", "old").await).await.revision;
+            until("a read", async || client.kv().get_with(GetOptions::key("k").stale()).await).await;
+            revision
+        };
+        let last = join_all((0..20).map(write)).await.into_iter().max().unwrap();
+        while state.next_revision() <= last {
+            assert!(matches!(next(&mut state).await, Ok(WatchItem::Events(_))));
+        }
+        cluster.revive(id).await;
+    }
+    assert_eq!(client.cluster_changes(), 0);
+
+    cluster.kill_all().await.unwrap();
+    for node in cluster.nodes() {
+        fs::remove_dir_all(node.data()).unwrap();
+        node.spawn().unwrap();
+        until("the empty member", async || cluster.raw(node.id()).status().await).await;
+    }
+    // A write whose outcome was unknown may have left one more event.
+    while !matches!(next(&mut state).await.unwrap(), WatchItem::Snapshot { first: true, .. }) {}
+    put(&cluster, "new", 1).await;
+    assert!(matches!(next(&mut state).await, Ok(WatchItem::Events(events)) if events[0].kv.value == "new"));
+}
