@@ -37,6 +37,7 @@ metadata:
     ringfence/cluster: "kubernetes"
     ringfence/restore: "false"
 spec:
+  ipFamilyPolicy: PreferDualStack
   # Any ready member takes any call.
   selector: {app: ringfence}
   ports:
@@ -48,6 +49,7 @@ metadata:
   name: ringfence-page
   labels: {app: ringfence}
 spec:
+  ipFamilyPolicy: PreferDualStack
   # Operators need the page most while no member is ready.
   publishNotReadyAddresses: true
   selector: {app: ringfence}
@@ -115,7 +117,7 @@ spec:
             - |
               # Pods count from 0, and members from 1.
               export RINGFENCE_NODE_ID=$((${HOSTNAME##*-} + 1))
-              export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.ringfence-members:7601
+              export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.ringfence-members.$NAMESPACE.svc:7601
               export RINGFENCE_PEER_ADDRESS=$HOSTNAME.ringfence-members:7611
               # Browsers may use only these names. Add an ingress's to the setting http_names.
               names=${RINGFENCE_HTTP_NAMES-}
@@ -125,6 +127,14 @@ spec:
               export RINGFENCE_HTTP_NAMES="$names"
               # A pod that isn't listed joins the cluster, and never founds one.
               case ",$RINGFENCE_MEMBERS" in *",$RINGFENCE_NODE_ID="*) ;; *) export RINGFENCE_JOIN=true ;; esac
+              # [::] takes both families, but only if IPv6 is on. Scope 00 marks a routable address.
+              while read -r _ _ _ scope _; do
+                [ "$scope" = 00 ] || continue
+                for port in CLIENT PEER METRICS; do
+                  listen=$(printenv "RINGFENCE_${port}_LISTEN")
+                  case $listen in 0.0.0.0:*) export "RINGFENCE_${port}_LISTEN=[::]:${listen##*:}" ;; esac
+                done
+              done 2>/dev/null </proc/net/if_inet6 || true
               exec ringfenced
           lifecycle:
             # Meanwhile all nodes learn that no new connections go here.
@@ -134,7 +144,7 @@ spec:
             # With "true", the first pod waits for a backup while its data directory is empty.
             - {name: RESTORE, value: "false"}
             - {name: RINGFENCE_CLUSTER, value: "kubernetes"}
-            - {name: RINGFENCE_MEMBERS, value: "1=ringfence-0.ringfence-members:7601/ringfence-0.ringfence-members:7611,2=ringfence-1.ringfence-members:7601/ringfence-1.ringfence-members:7611,3=ringfence-2.ringfence-members:7601/ringfence-2.ringfence-members:7611"}
+            - {name: RINGFENCE_MEMBERS, value: "1=ringfence-0.ringfence-members.$(NAMESPACE).svc:7601/ringfence-0.ringfence-members:7611,2=ringfence-1.ringfence-members.$(NAMESPACE).svc:7601/ringfence-1.ringfence-members:7611,3=ringfence-2.ringfence-members.$(NAMESPACE).svc:7601/ringfence-2.ringfence-members:7611"}
             - {name: RINGFENCE_DATA_DIR, value: /var/lib/ringfence/data}
             - {name: RINGFENCE_CLIENT_LISTEN, value: "0.0.0.0:7601"}
             - {name: RINGFENCE_PEER_LISTEN, value: "0.0.0.0:7611"}
@@ -191,7 +201,7 @@ spec:
                 if [ -e "$data/restoring" ]; then mv "$data" "$data.cut-off.$(date +%s)"; fi
                 if another_serves; then echo "another member serves, so this one rejoins without a backup"; break; fi
                 if [ ! -e "$backup" ]; then sleep 1; continue; fi
-                ringfenced restore "$backup" --node-id 1 --client-address "$host:7601" --peer-address "$host:7611" && break
+                ringfenced restore "$backup" --node-id 1 --client-address "$host.$NAMESPACE.svc:7601" --peer-address "$host:7611" && break
                 mv "$backup" "$backup.refused"
                 echo "waiting for another $backup"
               done

@@ -8,6 +8,10 @@ members: 3
 shrink: false
 # Makes the first pod wait for a backup while its volume is empty. The others wait for that pod.
 restore: false
+# Lets the upgrade to this Helm revision go ahead although members aren't ready. The refusal names it.
+forceRevision: 0
+# Stores the chart's addresses in each member's data before it starts. See "Upgrading".
+readdress: false
 
 # By default, the name under which the released image loads: localhost/ringfence:VERSION.
 image: ""
@@ -25,7 +29,8 @@ ports:
 
 # Names of Secrets with tls.crt, tls.key and ca.crt. Members notice renewed certificates.
 tls:
-  # For the client ports. It must name RELEASE, and RELEASE-N.RELEASE-members for each pod.
+  # For the client ports. It must name RELEASE, and for each pod RELEASE-N.RELEASE-members and
+  # RELEASE-N.RELEASE-members.NAMESPACE.svc.
   clientSecret: ""
   # For the peer port. It must name RELEASE-N.RELEASE-members, for server and client authentication.
   peerSecret: ""

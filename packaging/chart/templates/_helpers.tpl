@@ -62,12 +62,15 @@ priorityClassName: {{ quote . }}
 Every member is listed as a founder. An empty founder founds a cluster only if all other listed
 members answer that they are empty too. Three or five of them are a majority of a cluster of up to
 five, so no step of a resize can found a second cluster.
+
+Clients in any namespace learn the client addresses, so those name the namespace. Only members use
+the peer addresses, and a member doesn't start unless its certificate names its own.
 */}}
 {{- define "ringfence.members" -}}
 {{- $members := list }}
 {{- range $pod := until (int .Values.members) }}
 {{- $host := printf "%s-%d.%s-members" $.Release.Name $pod $.Release.Name }}
-{{- $members = append $members (printf "%d=%s:7601/%s:7611" (add1 $pod) $host $host) }}
+{{- $members = append $members (printf "%d=%s.$(NAMESPACE).svc:7601/%s:7611" (add1 $pod) $host $host) }}
 {{- end }}
 {{- join "," $members }}
 {{- end }}

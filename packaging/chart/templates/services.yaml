@@ -8,6 +8,7 @@ metadata:
     ringfence/cluster: {{ quote .Values.cluster }}
     ringfence/restore: {{ quote .Values.restore }}
 spec:
+  ipFamilyPolicy: PreferDualStack
   # Any ready member takes any call.
   selector: {app: {{ $name }}}
   ports:
@@ -22,6 +23,7 @@ metadata:
   name: {{ $name }}-page
   labels: {app: {{ $name }}}
 spec:
+  ipFamilyPolicy: PreferDualStack
   # Operators need the page most while no member is ready.
   publishNotReadyAddresses: true
   selector: {app: {{ $name }}}

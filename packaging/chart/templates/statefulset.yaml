@@ -45,7 +45,7 @@ spec:
             - |
               # Pods count from 0, and members from 1.
               export RINGFENCE_NODE_ID=$((${HOSTNAME##*-} + 1))
-              export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.{{ $name }}-members:7601
+              export RINGFENCE_CLIENT_ADDRESS=$HOSTNAME.{{ $name }}-members.$NAMESPACE.svc:7601
               export RINGFENCE_PEER_ADDRESS=$HOSTNAME.{{ $name }}-members:7611
               # Browsers may use only these names. Add an ingress's to the setting http_names.
               names=${RINGFENCE_HTTP_NAMES-}
@@ -55,6 +55,17 @@ spec:
               export RINGFENCE_HTTP_NAMES="$names"
               # A pod that isn't listed joins the cluster, and never founds one.
               case ",$RINGFENCE_MEMBERS" in *",$RINGFENCE_NODE_ID="*) ;; *) export RINGFENCE_JOIN=true ;; esac
+              # [::] takes both families, but only if IPv6 is on. Scope 00 marks a routable address.
+              while read -r _ _ _ scope _; do
+                [ "$scope" = 00 ] || continue
+                for port in CLIENT PEER METRICS{{ range $protocol, $_ := $ports }} {{ $protocol | replace "-" "_" | upper }}{{ end }}; do
+                  listen=$(printenv "RINGFENCE_${port}_LISTEN")
+                  case $listen in 0.0.0.0:*) export "RINGFENCE_${port}_LISTEN=[::]:${listen##*:}" ;; esac
+                done
+              done 2>/dev/null </proc/net/if_inet6 || true
+              {{- if .Values.readdress }}
+              [ ! -e "$RINGFENCE_DATA_DIR/log" ] || ringfenced readdress
+              {{- end }}
               exec ringfenced
           lifecycle:
             # Meanwhile all nodes learn that no new connections go here.
@@ -138,7 +149,7 @@ spec:
                 if [ -e "$data/restoring" ]; then mv "$data" "$data.cut-off.$(date +%s)"; fi
                 if another_serves; then echo "another member serves, so this one rejoins without a backup"; break; fi
                 if [ ! -e "$backup" ]; then sleep 1; continue; fi
-                ringfenced restore "$backup" --node-id 1 --client-address "$host:7601" --peer-address "$host:7611" && break
+                ringfenced restore "$backup" --node-id 1 --client-address "$host.$NAMESPACE.svc:7601" --peer-address "$host:7611" && break
                 mv "$backup" "$backup.refused"
                 echo "waiting for another $backup"
               done

@@ -104,7 +104,11 @@ class Node:
     def __init__(self, case: Case, image: Image, api: ApiServer) -> None:
         self.case, self.image, self.api = case, image, api
         self.hosts = case.directory / "hosts"
-        lines = [f"{case.network}.{pod + 1} ringfence-{pod}.ringfence-members" for pod in range(5)]
+        lines = [
+            f"{case.network}.{pod + 1} ringfence-{pod}.ringfence-members{domain}"
+            for pod in range(5)
+            for domain in ("", f".{NAMESPACE}.svc")
+        ]
         self.hosts.write_text(
             "\n".join([*lines, f"{case.network}.2 ringfence\n"]), encoding="utf-8"
         )

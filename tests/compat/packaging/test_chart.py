@@ -95,9 +95,13 @@ class Recipes(Case):
         self.api.kubectl("apply", "--dry-run=server", "-f", ROOT / "cluster/kubernetes")
         self.install()
         self.check_monitoring()
+        self.refuse_a_risky_roll()
+        self.readdress()
+        self.listen_on_both_families()
         backup = self.back_up()
         self.grow()
         self.shrink()
+        self.inspect(backup)
         self.restore(backup)
 
     def helm(self, verb: str, *options: str | Path) -> list[str | Path]:
@@ -166,6 +170,58 @@ class Recipes(Case):
         dashboard = self.api.get("configmap", "ringfence-dashboard")["data"]["ringfence.json"]
         self.assertIn("panels", json.loads(dashboard))
 
+    def report_pods(self, replicas: int, ready: int) -> None:
+        """Sets the StatefulSet's status, as its controller would."""
+        status = json.dumps({"status": {"replicas": replicas, "readyReplicas": ready}})
+        self.api.kubectl("patch", "statefulset/ringfence", "--subresource=status", "-p", status)
+
+    def refuse_a_risky_roll(self) -> None:
+        self.report_pods(3, ready=2)
+        (force,) = re.findall(r"Only 2 of 3 .* (forceRevision=\d+)", self.refused("shrink=false"))
+        self.upgrade(force)
+        self.assertIn("Only 2 of 3", self.refused("shrink=false"))
+        self.report_pods(3, ready=3)
+
+    def readdress(self) -> None:
+        """Gives a member the short client addresses of version 0.3.0, and upgrades it."""
+        self.node.stop(1)
+        hosts = {pod + 1: f"ringfence-{pod}.ringfence-members" for pod in range(3)}
+        short = ",".join(f"{member}={host}:7601/{host}:7611" for member, host in hosts.items())
+        run(*self.node.shells[1], "ringfenced", "readdress", "--node-id=2", f"--members={short}")
+        for readdress, long_names in (("false", 0), ("true", 3)):
+            self.upgrade(f"readdress={readdress}")
+            self.node.start(1)
+            self.node.await_ready(1)
+            members = self.ringfence("--json", "cluster", "members")
+            self.assertEqual(members.count("-members.prod.svc:7601"), long_names)
+            self.node.stop(1)
+        self.upgrade("readdress=false")
+        self.node.start(1)
+        self.node.await_ready(1)
+
+    def listen_on_both_families(self) -> None:
+        """Runs a pod in a network of its own, which has only loopback and an IPv6 address."""
+        spec = self.api.get("statefulset", "ringfence")["spec"]["template"]["spec"]
+        spec["volumes"].append({"name": "data", "emptyDir": {}})
+        _, command = self.node.admit("ringfence-0", spec, "0.0.0.0")
+        network = 'ip link set lo up && ip address add fd00::1/128 dev lo nodad && exec "$@"'
+        pod = self.start("unshare", "--net", "sh", "-c", network, "sh", *command)
+        pod.says("clients are served")
+        for port in spec["containers"][0]["ports"]:
+            for host in ("127.0.0.1", "fd00::1"):
+                connect = f": <>/dev/tcp/{host}/{port['containerPort']}"
+                run("nsenter", "--net", f"--target={pod.child.pid}", "bash", "-c", connect)
+        pod.stop()
+
+    def inspect(self, backup: Path) -> None:
+        """Verifies the backup with the manual's pod, while the old volumes still exist."""
+        create = documented("Restoring").split("kubectl wait")[0]
+        run("bash", "-ec", create, cwd=package("*-chart.tgz").parent, env=self.api.env)
+        reader, _ = self.node.admit("reader", self.api.get("pod", "ringfence-backups")["spec"], "")
+        with backup.open("rb") as file:
+            self.assertIn("whole", run(*reader, "ringfence", "backup", "inspect", "-", stdin=file))
+        self.api.kubectl("delete", "pod", "ringfence-backups")
+
     def back_up(self) -> Path:
         directory = self.node.claim("ringfence-backups/kubernetes")
         for year in (2001, 2002):
@@ -181,7 +237,8 @@ class Recipes(Case):
             self.node.start(pod).says("clients are served")
         for pod in (3, 4):
             host = f"ringfence-{pod}.ringfence-members"
-            self.change("add", str(pod + 1), f"--client={host}:7601", f"--peer={host}:7611")
+            addresses = (f"--client={host}.prod.svc:7601", f"--peer={host}:7611")
+            self.change("add", str(pod + 1), *addresses)
             self.change("promote", str(pod + 1))
         # The first three still have the old list.
         self.check(voters=5)

@@ -31,7 +31,7 @@ fn variables(name: &str) -> Vec<(String, String)> {
             && name.chars().all(|c| c == '_' || c.is_ascii_uppercase())
             && found.iter().all(|(there, _)| there != name)
         {
-            found.push((name.to_owned(), value));
+            found.push((name.to_owned(), value.replace("$(NAMESPACE)", "prod")));
         }
     }
     found
@@ -40,15 +40,17 @@ fn variables(name: &str) -> Vec<(String, String)> {
 #[tokio::test]
 async fn the_server_accepts_the_deployment_settings() {
     let own = [("NODE_ID", "1"), ("CLIENT_ADDRESS", "CLIENT"), ("PEER_ADDRESS", "PEER")];
-    for (name, host) in
-        [("compose/compose.yaml", "node1"), ("kubernetes/ringfence.yaml", "ringfence-0.ringfence-members")]
-    {
+    for (name, host, domain) in [
+        ("compose/compose.yaml", "node1", ""),
+        ("kubernetes/ringfence.yaml", "ringfence-0.ringfence-members", ".prod.svc"),
+    ] {
         let variables = variables(name);
         assert!(variables.len() >= 7, "{variables:?}");
         let mut command = Command::new(binaries::server());
         command.env_clear().arg("--check-config").envs(variables.iter().cloned());
         for (key, value) in own {
-            let value = value.replace("CLIENT", &format!("{host}:7601")).replace("PEER", &format!("{host}:7611"));
+            let value =
+                value.replace("CLIENT", &format!("{host}{domain}:7601")).replace("PEER", &format!("{host}:7611"));
             command.env(format!("RINGFENCE_{key}"), value);
         }
         let output = within("the check to end", command.output()).await.unwrap();
