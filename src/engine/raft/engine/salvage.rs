@@ -30,6 +30,8 @@ pub struct Salvaged {
     /// For each leaf, the prefix that its keys leave out.
     prefixes: BTreeMap<u64, Vec<u8>>,
     marked: Option<Marked>,
+    /// The bytes that follow the intact messages of each segment.
+    unread: Vec<Bytes>,
 }
 
 struct Message {
@@ -47,13 +49,18 @@ impl Salvaged {
     /// If a file can't be read.
     pub fn read(path: &Path) -> io::Result<Self> {
         let file = Bytes::from(fs::read(path.join("db"))?);
-        let mut messages = Vec::new();
+        let (mut messages, mut unread) = (Vec::new(), Vec::new());
         for segment in file.chunks(segment_bytes(path)?.max(1)) {
             let mut rest = file.slice_ref(segment.get(SEGMENT_HEADER_BYTES..).unwrap_or_default());
-            messages.extend(std::iter::from_fn(|| message(&mut rest)));
+            let mut ahead = rest.clone();
+            while let Some(message) = message(&mut ahead) {
+                messages.push(message);
+                rest = ahead.clone();
+            }
+            unread.push(rest);
         }
         messages.sort_by_key(|message| message.segment);
-        let mut salvaged = Self { marked: Marked::read(path)?, ..Self::default() };
+        let mut salvaged = Self { marked: Marked::read(path)?, unread, ..Self::default() };
         for Message { kind, page, mut body, .. } in messages {
             match kind {
                 PAGE => salvaged.add_leaf(page, &mut body),
@@ -64,12 +71,26 @@ impl Salvaged {
         Ok(salvaged)
     }
 
-    /// Whether the database and its sync marker date from different batches. `None` if the marker
-    /// is missing or another log's.
+    /// Whether the database and its sync marker date from different moments, as in a copy and
+    /// unlike in a stopped member's directory. `None` if the marker is missing or another log's, or
+    /// if damage hides the marker's batch.
     pub fn is_torn(&self) -> Option<bool> {
         let number = |key| self.marks.get(key)?.clone().try_get_u64().ok();
-        let marked = self.marked.filter(|marked| marked.id == number(ID) && marked.digest.is_some())?;
-        Some(marked.number != number(NUMBER)?)
+        let marked = self.marked.filter(|marked| marked.id == number(ID) && marked.digest.is_some())?.number;
+        let last = number(NUMBER)?;
+        if last >= marked {
+            // A killed member may have begun one more batch.
+            return Some(last - marked > 1);
+        }
+        // sled stores the batch's number after its length.
+        let stored = [&[8][..], &marked.to_be_bytes()].concat();
+        let is_hidden = self.unread.iter().any(|rest| rest.windows(stored.len()).any(|bytes| bytes == stored));
+        (!is_hidden).then_some(true)
+    }
+
+    /// The highest index of which a chunk was found.
+    pub fn last_index(&self) -> u64 {
+        self.chunks.last_key_value().map_or(0, |((index, _), _)| *index)
     }
 
     /// A mark's value.

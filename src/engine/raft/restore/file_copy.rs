@@ -36,8 +36,8 @@ pub struct Replayed {
     pub wall_ms: Option<u64>,
     /// The snapshot that the replay began with.
     pub snapshot: Option<PathBuf>,
-    /// Whether the state has all entries that the copy marks as committed.
-    pub has_committed: bool,
+    /// Whether the state has every entry of which the copy has a trace.
+    pub is_complete: bool,
 }
 
 impl FileCopy {
@@ -69,12 +69,8 @@ impl FileCopy {
             }
             (last, wall_ms) = (entry.log_id, wall_ms_of(&entry).or(wall_ms));
         }
-        let committed = self
-            .log
-            .mark(Mark::Committed)
-            .and_then(|value| record::open_mark::<pb::LogId>(Mark::Committed, value).ok());
-        let has_committed = committed.is_some_and(|committed| committed.index <= last.index);
-        (last.index > 0).then_some(Replayed { state, wall_ms, snapshot, has_committed })
+        let is_complete = self.log.last_index() <= last.index;
+        (last.index > 0).then_some(Replayed { state, wall_ms, snapshot, is_complete })
     }
 
     fn entry(&self, index: u64) -> Option<LogEntry> {

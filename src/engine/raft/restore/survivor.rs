@@ -41,11 +41,11 @@ pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreErr
 }
 
 /// Reads `source` as a file copy, if [`FileCopy::is_torn`] equals `is_torn`. A directory that isn't
-/// torn has no reason to lack committed entries, so it is taken only if it has them all.
+/// torn has no reason to lack entries, so it is taken only if it has them all.
 fn read_copy(source: &Path, is_torn: bool) -> Result<Option<Found>, RestoreError> {
     let _lock = check::lock(source)?;
     let Some(copy) = FileCopy::open(source).filter(|copy| copy.is_torn == is_torn) else { return Ok(None) };
-    let Some(Replayed { state, wall_ms, snapshot, .. }) = copy.replay().filter(|it| is_torn || it.has_committed) else {
+    let Some(Replayed { state, wall_ms, snapshot, .. }) = copy.replay().filter(|it| is_torn || it.is_complete) else {
         return Ok(None);
     };
     let mut found = fs::metadata(snapshot.unwrap_or_else(|| source.join("log.synced")))
