@@ -9,6 +9,7 @@ use std::{
         atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::{Buf as _, BytesMut};
@@ -75,9 +76,11 @@ impl Socket {
         Poll::Ready(Closed)
     }
 
-    /// Whether the client has closed its side, as far as this member can know without waiting.
+    /// Whether the client has closed its side. Waits for one tick of the timer, because the runtime
+    /// reports the end of a new socket only when it next polls for events.
     pub async fn has_input_ended(&mut self) -> bool {
-        poll_fn(|context| Poll::Ready(self.poll_closed(context).is_ready() && self.input_ended)).await
+        let _ = timeout(Duration::from_millis(1), poll_fn(|context| self.poll_closed(context))).await;
+        self.input_ended
     }
 
     /// Sends all of the output. Keeps reading meanwhile, because otherwise a client that sends a
