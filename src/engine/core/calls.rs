@@ -7,7 +7,10 @@
 use bytes::Bytes;
 
 use crate::ids::SessionId;
-use crate::limits::CLAIM_CALLS_MAX;
+
+/// Maximum number of calls that a claim tells apart. A call stays listed if it reported the grant
+/// or its member died. Beyond this, only a release or the session's end removes the claim.
+pub const CLAIM_CALLS_MAX: usize = 8;
 
 /// Attempt numbers at or above this value are chosen at random, on behalf of clients that don't
 /// number their attempts.

@@ -43,9 +43,6 @@ pub const HISTORY_VERSIONS_MAX: usize = 1000;
 /// Maximum bytes of a lock or election name. This leaves space in a claim's key for the session id
 /// and the suffix.
 pub const NAME_BYTES_MAX: usize = 1024;
-/// Maximum number of calls that a claim tells apart. A call stays listed if it reported the grant
-/// or its member died. Beyond this, only a release or the session's end removes the claim.
-pub const CLAIM_CALLS_MAX: usize = 8;
 /// Maximum bytes of a claim's suffix.
 pub const SUFFIX_BYTES_MAX: usize = 64;
 /// Maximum bytes of a claim's value. Every observer receives the value, so it should be no more

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Role, Rules, User};
-use crate::calls::Call;
+use crate::calls::{CLAIM_CALLS_MAX, Call};
 use crate::claim_keys::{claim_key, split_claim_key};
 use crate::command::{Command, Mode, OpenSession, Revision, SessionId, Token};
 use crate::keyspace::{Keyspace, PackedVersion, name as readable};
@@ -267,7 +267,7 @@ impl Restoring {
     }
 
     fn calls(&mut self, calls: Vec<Call>) -> Result<(), String> {
-        if self.state.level < LEVEL_CALLS || !(1..=limits::CLAIM_CALLS_MAX).contains(&calls.len()) {
+        if self.state.level < LEVEL_CALLS || !(1..=CLAIM_CALLS_MAX).contains(&calls.len()) {
             return Err(format!("a claim has {} calls at level {}", calls.len(), self.state.level));
         }
         let claim = self.last_claim.take().and_then(|(name, token)| self.state.queues.claim_mut(&name, token));
