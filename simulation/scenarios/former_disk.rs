@@ -15,7 +15,10 @@ const TTL: Duration = Duration::from_secs(120);
 
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();
-    world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    let leader = world.on_client(ABOVE, agreed(all.clone(), 0)).await?;
+    // A server surely has the instance id only after a later entry.
+    let write = async move { client(&[leader], DEADLINE)?.lock("first").acquire().await.map(drop).map_err(said) };
+    world.on_client(ABOVE, write).await?;
     until_true("the instance id on all servers", || world.all_know_instance()).await?;
     // The seed picks the roles, so that the leader has each of them.
     let [replaced, lagging, whole] = [0, 1, 2].map(|place| all[(world.plan().seed as usize + place) % all.len()]);

@@ -61,6 +61,7 @@ fn everything() -> Weights {
             archivists: 1,
             contenders: 2,
             lookers: 2,
+            resenders: 2,
         },
     }
 }
