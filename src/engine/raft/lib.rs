@@ -42,9 +42,9 @@ pub mod read_log;
 #[cfg(not(madsim))]
 pub mod readdress;
 mod readmission;
-mod replaced;
 #[cfg(not(madsim))]
 pub mod reclaim;
+mod replaced;
 #[cfg(not(madsim))]
 pub mod restore;
 pub mod restored;
