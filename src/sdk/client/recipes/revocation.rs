@@ -38,6 +38,11 @@ pub(crate) async fn revoked(client: &Client, claim: &Claim) {
             Err(error) => Some(error),
         };
         match last {
+            // The watch needs the right to read the claim's key, which a holder may lack.
+            Some(Error::Refused { .. }) => match client.locks().validate(&claim.name, claim.token).await {
+                Ok(answer) if !answer.owner => return,
+                _ => sleep(RETRY_PAUSE).await,
+            },
             Some(Error::Compacted { compacted } | Error::TooSlow { compacted, .. }) if compacted >= from => {
                 from = compacted + 1;
             }
