@@ -1,0 +1,167 @@
+package ringfence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc"
+
+	pb "ringfence/ringfencepb"
+)
+
+// A signal wakes one goroutine. Raising it never blocks.
+type signal chan struct{}
+
+func (s signal) raise() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}
+
+// pause sleeps for 10 to 500 ms, longer after more failures, or until ctx ends.
+func pause(ctx context.Context, failures int) {
+	half := min(10*time.Millisecond<<min(failures, 5), 250*time.Millisecond)
+	select {
+	case <-time.After(half + rand.N(half)):
+	case <-ctx.Done():
+	}
+}
+
+// either returns a child of ctx that also ends with other, and then has its cause.
+func either(ctx, other context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
+	if other.Err() != nil {
+		cancel(context.Cause(other))
+	}
+	return ctx, func() {
+		stop()
+		cancel(nil)
+	}
+}
+
+var errTimeout = fmt.Errorf("%w: %w", ErrUnavailable, context.DeadlineExceeded)
+
+// request returns the context for one request of the program.
+func (c *Client) request(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, stop := either(ctx, c.open)
+	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, errTimeout)
+	return ctx, func() {
+		cancel()
+		stop()
+	}
+}
+
+// retry repeats attempt until it succeeds, the cluster refuses it, or ctx ends. The attempt's
+// context has the token, and ends with its route.
+func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route) error) error {
+	c.router.openCalls.Add(1)
+	defer c.router.openCalls.Add(-1)
+	var problem string
+	for failures := 0; ; failures++ {
+		via := c.router.route(ctx)
+		if via == nil {
+			return c.whyEnded(ctx, problem)
+		}
+		token, _ := c.token.read(time.Second)
+		bound, cancel := either(withToken(ctx, token), via.ctx)
+		begun := time.Now()
+		err := attempt(bound, via)
+		cancel()
+		if err == nil {
+			return nil
+		}
+		if time.Since(begun) > pingInterval {
+			failures, problem = 0, ""
+		}
+		refused := refusal(err)
+		if !refused.isTransient() {
+			if errors.Is(refused, ErrForbidden) {
+				if renewed, _ := c.token.read(0); renewed != token {
+					continue
+				}
+			}
+			refused.Reason = cmp.Or(refused.Reason, refused.code.String())
+			return refused
+		}
+		if ctx.Err() == nil && via.ctx.Err() == nil {
+			problem = via.address + ": " + refused.Message
+			c.router.doubts.raise()
+			pause(ctx, failures)
+		}
+	}
+}
+
+// whyEnded returns the cause of an ended context, and adds an outage to a deadline.
+func (c *Client) whyEnded(ctx context.Context, problem string) error {
+	cause := context.Cause(ctx)
+	problem = cmp.Or(c.router.trouble(), problem)
+	if problem != "" && errors.Is(cause, context.DeadlineExceeded) {
+		return fmt.Errorf("%w: %s", errTimeout, problem)
+	}
+	return cause
+}
+
+type response interface{ GetHeader() *pb.ResponseHeader }
+
+func (r *route) invoke(ctx context.Context, method string, request any, reply response) error {
+	if err := r.conn.Invoke(ctx, method, request, reply); err != nil {
+		return err
+	}
+	return r.accept(reply.GetHeader())
+}
+
+// call makes a request that is safe to repeat.
+func (c *Client) call(ctx context.Context, method string, request any, reply response) error {
+	return c.retry(ctx, func(ctx context.Context, via *route) error { return via.invoke(ctx, method, request, reply) })
+}
+
+// Conn returns a connection for the stubs in [pb]. It picks a working member and sends the
+// client's token, but retries nothing.
+func (c *Client) Conn() grpc.ClientConnInterface { return stubConn{c} }
+
+type stubConn struct{ client *Client }
+
+func (s stubConn) prepare(ctx context.Context) (context.Context, *route, error) {
+	limited, cancel := s.client.request(ctx)
+	defer cancel()
+	via := s.client.router.route(limited)
+	if via == nil {
+		return nil, nil, s.client.whyEnded(limited, "")
+	}
+	token, _ := s.client.token.read(time.Second)
+	return withToken(ctx, token), via, nil
+}
+
+func (s stubConn) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	ctx, via, err := s.prepare(ctx)
+	if err != nil {
+		return err
+	}
+	if err = via.conn.Invoke(ctx, method, request, reply, options...); refusal(err).isTransient() {
+		s.client.router.doubts.raise()
+	}
+	return err
+}
+
+func (s stubConn) NewStream(ctx context.Context, kind *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	ctx, via, err := s.prepare(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return via.conn.NewStream(ctx, kind, method, options...)
+}
+
+// receive reads a stream that has no regular end.
+func receive[R response](stream interface{ Recv() (R, error) }, via *route) (R, error) {
+	message, err := stream.Recv()
+	if err != nil {
+		return message, err
+	}
+	return message, via.accept(message.GetHeader())
+}

@@ -1,0 +1,175 @@
+package ringfence
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "ringfence/ringfencepb"
+)
+
+const (
+	// An abandoned claim's request stays open this long, in case it arrives late.
+	lingering = 30 * time.Second
+	// A cancelled wait returns after this time, even if the withdrawal goes on in the background.
+	withdrawalWait = time.Second
+)
+
+// A LockOption configures a lock or a campaign.
+type LockOption func(*claim)
+
+// WithTTL sets how long a lock outlives a holder that dies: at least 500 ms, by default 10 seconds.
+// It doesn't limit the work.
+func WithTTL(ttl time.Duration) LockOption { return func(c *claim) { c.ttl = ttl } }
+
+// WithShared shares the lock with other shared holders.
+func WithShared() LockOption {
+	return func(c *claim) { c.mode, c.permits = pb.LockMode_LOCK_MODE_SHARED, 0 }
+}
+
+// WithPermits makes the lock a semaphore with at most this many holders.
+func WithPermits(permits uint32) LockOption {
+	return func(c *claim) { c.mode, c.permits = pb.LockMode_LOCK_MODE_SEMAPHORE, permits }
+}
+
+// WithValue attaches a note, which `ringfence lock show` prints.
+func WithValue(value string) LockOption { return func(c *claim) { c.value = value } }
+
+// A claim is one call's way to a lock.
+type claim struct {
+	client      *Client
+	name, value string
+	ttl         time.Duration
+	mode        pb.LockMode
+	permits     uint32
+	onlyIfFree  bool
+	// A function runs under the lock, so the client knows when the work ends.
+	isScoped bool
+
+	session    *session
+	state      *pb.Claim
+	history    *history
+	withdrawal <-chan closing
+}
+
+func (c *Client) newClaim(name string, options []LockOption) *claim {
+	wanted := &claim{client: c, name: name, ttl: 10 * time.Second}
+	for _, option := range options {
+		option(wanted)
+	}
+	return wanted
+}
+
+// acquire waits for the lock, and queues again whenever it loses its session or its place.
+func (c *claim) acquire(caller context.Context) (*Lock, error) {
+	if c.ttl < 500*time.Millisecond {
+		return nil, invalid("the TTL must be at least 500ms, not %v", c.ttl)
+	}
+	if err := c.client.enter(); err != nil {
+		return nil, err
+	}
+	ctx, cancel := either(caller, c.client.open)
+	defer cancel()
+	var err error
+	for err == nil {
+		if err = c.client.retry(ctx, c.enqueue); err != nil {
+			break
+		}
+		if !c.state.Owner {
+			err = c.await(ctx)
+		}
+		isOver := c.session.check() != nil
+		if err == nil && !isOver {
+			return newLock(caller, c), nil
+		}
+		c.withdrawal = c.session.close()
+		if isOver || isSessionGone(err) || refusal(err).Reason == "CLAIM_LOST" {
+			err = nil
+		}
+	}
+	if c.withdrawal != nil && ctx.Err() != nil {
+		select {
+		case <-c.withdrawal:
+		case <-time.After(withdrawalWait):
+		}
+	}
+	c.client.users.Done()
+	return nil, err
+}
+
+// enqueue makes one attempt to open a session with its claim.
+func (c *claim) enqueue(ctx context.Context, via *route) error {
+	// The last attempt may hold the lock, which this one would then find taken.
+	if c.withdrawal != nil {
+		select {
+		case <-c.withdrawal:
+			c.withdrawal = nil
+		case <-ctx.Done():
+			return errRouteEnded
+		}
+	}
+	client, id, sent := c.client, 1<<62|rand.Uint64()>>2, time.Now()
+	request := &pb.SessionOpenRequest{TtlMs: uint64(c.ttl.Milliseconds()), Owner: client.owner, Claim: &pb.SessionClaim{
+		SessionId: id, Name: []byte(c.name), Mode: c.mode, Permits: c.permits, Value: []byte(c.value), OnlyIfFree: c.onlyIfFree,
+	}}
+	var reply pb.SessionOpenResponse
+	detached, cancel := either(context.WithoutCancel(ctx), client.running)
+	answer := make(chan error)
+	client.closes.Go(func() {
+		defer cancel()
+		select {
+		case answer <- via.invoke(detached, pb.Session_Open_FullMethodName, request, &reply):
+		case <-ctx.Done():
+			client.closeSession(id) // The first close may have overtaken this request.
+		}
+	})
+	err := errRouteEnded
+	select {
+	case err = <-answer:
+	case <-ctx.Done():
+		time.AfterFunc(lingering, cancel)
+	}
+	if err != nil {
+		c.withdrawal = client.closeSession(id)
+		return err
+	}
+	if reply.Claim == nil {
+		return status.Error(codes.Unimplemented, "locks need members of version 0.2.0 or later")
+	}
+	c.session, c.state, c.history = client.newSession(id, c.ttl, sent), reply.Claim, via.history
+	return nil
+}
+
+// await waits until the queued claim owns the lock.
+func (c *claim) await(ctx context.Context) error {
+	ctx, stop := either(ctx, c.session.ctx)
+	defer stop()
+	var attempt uint64
+	return c.client.retry(ctx, func(bound context.Context, via *route) error {
+		attempt++
+		request := &pb.LockAcquireRequest{
+			Name: []byte(c.name), SessionId: c.session.id, Mode: c.mode, Permits: c.permits,
+			Value: []byte(c.value), Attempt: attempt, Queued: true,
+		}
+		var reply pb.LockAcquireResponse
+		// The call outlives its route. Cancelling it before the next one arrives would cost the
+		// claim its place.
+		detached, cancel := either(context.WithoutCancel(bound), ctx)
+		answer := make(chan error, 1)
+		c.client.tasks.Go(func() {
+			defer cancel()
+			answer <- via.invoke(detached, pb.Lock_Acquire_FullMethodName, request, &reply)
+		})
+		select {
+		case err := <-answer:
+			c.state, c.history = reply.Claim, via.history
+			return err
+		case <-bound.Done():
+			time.AfterFunc(lingering, cancel)
+			return errRouteEnded
+		}
+	})
+}

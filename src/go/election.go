@@ -1,0 +1,104 @@
+package ringfence
+
+import (
+	"context"
+	"iter"
+
+	pb "ringfence/ringfencepb"
+)
+
+// An Election picks one leader among its candidates, in the order of their arrival.
+type Election struct {
+	client *Client
+	name   string
+}
+
+// A Leader is the candidate that leads an election.
+type Leader struct {
+	// Value is what the candidate published, such as its address.
+	Value string
+	Token uint64
+	// Owner describes the leader's process.
+	Owner string
+}
+
+// Election returns the election of this name. Elections and locks share their names.
+func (c *Client) Election(name string) *Election { return &Election{c, name} }
+
+// Lead campaigns, and runs work in each term. The work's context ends when the term does. After a
+// loss, Lead waits for the work to return, logs its error, and campaigns again, through any outage.
+//
+// If the work returns while it still leads, Lead resigns and returns the work's result. Lead also
+// returns when ctx ends, the client closes, or the cluster refuses the candidate.
+func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Lock) error, options ...LockOption) error {
+	if work == nil {
+		return invalid("the work is nil")
+	}
+	for {
+		wanted := e.client.newClaim(e.name, options)
+		wanted.value, wanted.isScoped = value, true
+		if wanted.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE {
+			return invalid("an election has one leader, so it takes neither WithShared nor WithPermits")
+		}
+		term, err := wanted.acquire(ctx)
+		if err != nil {
+			return err
+		}
+		err, loss := term.run(ctx, work)
+		if loss == nil {
+			return err
+		}
+		if e.client.open.Err() == nil {
+			e.client.log.Warn("ringfence: a term of leadership ended", "cause", loss, "result", err)
+		}
+	}
+}
+
+// Leader returns the current leader, or nil if there is none.
+func (e *Election) Leader(ctx context.Context) (*Leader, error) {
+	ctx, cancel := e.client.request(ctx)
+	defer cancel()
+	var reply pb.ElectionLeaderResponse
+	request := &pb.ElectionLeaderRequest{Name: []byte(e.name)}
+	if err := e.client.call(ctx, pb.Election_Leader_FullMethodName, request, &reply); err != nil {
+		return nil, err
+	}
+	return leaderOf(reply.Leader), nil
+}
+
+// Observe yields the leader now and after each change, or nil while there is none. It may skip
+// short terms. It goes on through any outage; an error, such as that of ctx, is its last item.
+func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
+	return func(yield func(*Leader, error) bool) {
+		ctx, cancel := either(ctx, e.client.open)
+		defer cancel()
+		var last *Leader
+		err := e.client.retry(ctx, func(ctx context.Context, via *route) error {
+			stream, err := pb.NewElectionClient(via.conn).Observe(ctx, &pb.ElectionObserveRequest{Name: []byte(e.name)})
+			if err != nil {
+				return err
+			}
+			for {
+				message, err := receive(stream, via)
+				if err != nil {
+					return err
+				}
+				now := Leader{Value: string(message.Leader.GetValue()), Token: message.Leader.GetToken()}
+				if (last == nil || *last != now) && !yield(leaderOf(message.Leader), nil) {
+					return nil
+				}
+				last = &now
+			}
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+func leaderOf(claim *pb.Claim) *Leader {
+	if claim == nil {
+		return nil
+	}
+	return &Leader{string(claim.Value), claim.Token, claim.SessionOwner}
+}

@@ -1,0 +1,68 @@
+package ringfence
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+
+	pb "ringfence/ringfencepb"
+)
+
+// A Database is a kind of SQL server.
+type Database string
+
+// The databases that `ringfence fence sql` supports.
+const (
+	Postgres Database = "postgres"
+	MySQL    Database = "mysql"
+)
+
+// Fence makes sure that tx can't commit after a transaction of a later holder. Call it first in the
+// transaction. If it fails, it rolls tx back; a stale token gives [ErrLockLost].
+//
+// The database needs the output of `ringfence fence sql`. In MySQL, DDL ends the protection.
+func (l *Lock) Fence(ctx context.Context, tx *sql.Tx, database Database) error {
+	if tx == nil {
+		return invalid("the transaction is nil")
+	}
+	err := l.checkToken(ctx, tx, database)
+	if err != nil {
+		_ = tx.Rollback() // Even if this fails, tx can't commit any more.
+	}
+	return err
+}
+
+func (l *Lock) checkToken(ctx context.Context, tx *sql.Tx, database Database) error {
+	if l.claim.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE {
+		return invalid("a fence needs an exclusive lock, because shared holders would refuse each other")
+	}
+	err := l.Err()
+	switch {
+	case err != nil:
+		return err
+	case database == Postgres:
+		// The timeout keeps a paused holder from blocking its successor on the fence's row.
+		_, err = tx.ExecContext(ctx,
+			"SELECT set_config('idle_in_transaction_session_timeout', $1, true), ringfence_fence($2, $3)",
+			fmt.Sprint(min(l.claim.ttl.Milliseconds(), math.MaxInt32)), l.Name(), int64(l.Token()))
+	case database == MySQL:
+		_, err = tx.ExecContext(ctx, "CALL ringfence_fence(?, ?)", l.Name(), int64(l.Token()))
+	default:
+		return invalid("the database must be Postgres or MySQL, not %q", database)
+	}
+	// database/sql has no portable error codes.
+	switch {
+	case err == nil:
+	case strings.Contains(err.Error(), "ringfence: stale token"):
+		l.lose(err)
+	case strings.Contains(err.Error(), "ringfence_fence") && strings.Contains(err.Error(), "exist"):
+		return fmt.Errorf("ringfence: install the output of `ringfence fence sql %s`: %w", database, err)
+	default:
+		return errors.Join(l.Err(), err)
+	}
+	// The check may have waited for a former holder's transaction.
+	return l.Err()
+}

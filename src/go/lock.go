@@ -1,0 +1,193 @@
+package ringfence
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+)
+
+var errRevoked = errors.New("it was released by force, or the cluster no longer has it")
+
+// A Lock is a granted lock, or one term of a leader. Locks aren't reentrant.
+type Lock struct {
+	claim   *claim
+	ctx     context.Context
+	end     context.CancelCauseFunc
+	monitor *monitor
+	// unhook makes the client forget the lock.
+	unhook func() bool
+
+	once     sync.Once
+	released <-chan closing
+	loss     error
+	waiting  sync.Once
+	outcome  error
+}
+
+// WithLock waits for a lock, runs work, and releases the lock when work returns or panics. The
+// work's context ends with ctx, and when the lock is lost. After a loss WithLock returns
+// [ErrLockLost], joined with the work's error, even if the work succeeded.
+func (c *Client) WithLock(ctx context.Context, name string, work func(context.Context, *Lock) error, options ...LockOption) error {
+	if work == nil {
+		return invalid("the work is nil")
+	}
+	wanted := c.newClaim(name, options)
+	wanted.isScoped = true
+	lock, err := wanted.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	err, loss := lock.run(ctx, work)
+	if loss == nil || errors.Is(err, loss) {
+		return err
+	}
+	return errors.Join(loss, err)
+}
+
+// Lock waits for a lock, through any outage. ctx limits only the wait: if it ends first, the
+// client withdraws the claim. Work under [Lock.Context], and call [Lock.Release] even after a loss.
+func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	return c.newClaim(name, options).acquire(ctx)
+}
+
+// TryLock is like [Client.Lock], but returns [ErrLockHeld] instead of waiting.
+func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	ctx, cancel := c.request(ctx)
+	defer cancel()
+	wanted := c.newClaim(name, options)
+	wanted.onlyIfFree = true
+	return wanted.acquire(ctx)
+}
+
+func newLock(caller context.Context, granted *claim) *Lock {
+	l, client, lease := &Lock{claim: granted}, granted.client, granted.session
+	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(caller))
+	l.monitor = client.monitorFor(l)
+	context.AfterFunc(lease.ctx, func() {
+		l.Err()
+		l.monitor.remove(l)
+	})
+	l.unhook = context.AfterFunc(client.open, func() {
+		l.lose(ErrClosed)
+		if !granted.isScoped {
+			// The work may still run, and may never release the lock. Leave it to its TTL.
+			client.renewer.remove(lease)
+			context.AfterFunc(lease.ctx, func() { l.finish(false) })
+		}
+	})
+	return l
+}
+
+// Name returns the name of the lock or the election.
+func (l *Lock) Name() string { return l.claim.name }
+
+// Token returns the fencing token, which is greater than that of every earlier holder.
+func (l *Lock) Token() uint64 { return l.claim.state.Token }
+
+// Context ends when the lock is lost or released. [context.Cause] gives the reason.
+func (l *Lock) Context() context.Context { return leaseContext{l.ctx, l.Err} }
+
+// Held reports whether the lock is still held. It reads the clock and sends no request, so it is
+// right just after a long pause of the process.
+func (l *Lock) Held() bool { return l.Err() == nil }
+
+// Err is like [Lock.Held]. It returns nil, [ErrReleased], or [ErrLockLost] with the reason.
+func (l *Lock) Err() error {
+	if err := l.claim.session.check(); err != nil {
+		l.lose(err)
+	} else if l.claim.client.open.Err() != nil {
+		l.lose(ErrClosed)
+	}
+	return context.Cause(l.ctx)
+}
+
+func (l *Lock) lost(reason error) error {
+	return fmt.Errorf("%w: %q: %w", ErrLockLost, l.Name(), reason)
+}
+
+func (l *Lock) lose(reason error) {
+	if l.ctx.Err() == nil {
+		l.end(l.lost(reason))
+	}
+}
+
+// revoke notes that the cluster no longer has the claim.
+func (l *Lock) revoke() {
+	l.lose(errRevoked)
+	l.claim.session.end(errRevoked)
+}
+
+// finish ends the lock's use of the client.
+func (l *Lock) finish(release bool) {
+	l.once.Do(func() {
+		l.loss = l.Err()
+		l.end(ErrReleased)
+		if release {
+			l.released = l.claim.session.close()
+		}
+		l.claim.client.users.Done()
+	})
+}
+
+// Release gives the lock up. Its only error is [ErrLockLost]: the work may then have overlapped
+// with another holder's. In an outage it returns after the client's timeout, and the client keeps
+// trying. Further calls return the same result.
+func (l *Lock) Release() error {
+	l.waiting.Do(func() {
+		l.unhook()
+		l.finish(true)
+		if l.outcome = l.loss; l.released == nil || errors.Is(l.loss, errLeaseOver) {
+			return
+		}
+		client := l.claim.client
+		ctx, cancel := context.WithTimeout(context.Background(), client.timeout)
+		defer cancel()
+		var result closing
+		select {
+		case result = <-l.released:
+		case <-ctx.Done():
+			result.err = client.whyEnded(ctx, "no answer")
+		}
+		if result.err != nil {
+			client.log.Warn("ringfence: a released lock may stay until its TTL", "lock", l.Name(), "error", result.err)
+		} else if result.wasEmpty && l.loss == nil {
+			l.outcome = l.lost(errRevoked)
+		}
+	})
+	return l.outcome
+}
+
+func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error) (err, loss error) {
+	defer func() { loss = l.Release() }()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(ErrReleased)
+	check := func() error {
+		err := l.Err()
+		if err != nil {
+			cancel(err)
+		}
+		return err
+	}
+	defer context.AfterFunc(l.ctx, func() { check() })()
+	if err := check(); err != nil {
+		return err, nil
+	}
+	return work(leaseContext{ctx, check}, l), nil
+}
+
+// A leaseContext reads the clock at each use. After a pause, the work may run before any timer.
+type leaseContext struct {
+	context.Context
+	check func() error
+}
+
+func (c leaseContext) Done() <-chan struct{} {
+	c.check()
+	return c.Context.Done()
+}
+
+func (c leaseContext) Err() error {
+	c.check()
+	return c.Context.Err()
+}

@@ -1,0 +1,212 @@
+package ringfence
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"time"
+
+	pb "ringfence/ringfencepb"
+)
+
+const (
+	// A member allows this many watches on one stream.
+	watchesPerStream = 1000
+	// New locks are watched after this time, so that short holds cost no watch.
+	watchDelay = 50 * time.Millisecond
+	// A lock that can't be watched, for lack of a right or of quota, is validated this often.
+	pollInterval = time.Second
+)
+
+// A monitor notices forced releases. It watches the keys of many locks on one stream.
+type monitor struct {
+	client *Client
+	wake   signal
+	mu     sync.Mutex
+	// A lock's session id is also the id of its watch.
+	locks map[uint64]*Lock
+}
+
+// monitorFor gives the lock to a monitor that has room.
+func (c *Client) monitorFor(lock *Lock) *monitor {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, m := range c.monitors {
+		if m.add(lock) {
+			return m
+		}
+	}
+	m := &monitor{client: c, wake: make(signal, 1), locks: map[uint64]*Lock{}}
+	m.add(lock)
+	c.monitors = append(c.monitors, m)
+	c.tasks.Go(m.run)
+	return m
+}
+
+func (m *monitor) add(lock *Lock) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.locks) == watchesPerStream {
+		return false
+	}
+	m.locks[lock.claim.session.id] = lock
+	m.wake.raise()
+	return true
+}
+
+func (m *monitor) remove(lock *Lock) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.locks, lock.claim.session.id)
+}
+
+func (m *monitor) held() map[uint64]*Lock {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.locks)
+}
+
+func (m *monitor) run() {
+	ctx := m.client.open
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-m.wake:
+		}
+		for failures := 0; m.client.retry(ctx, m.follow) != nil && ctx.Err() == nil; failures++ {
+			pause(ctx, failures)
+		}
+	}
+}
+
+// follow returns nil when no lock is left.
+func (m *monitor) follow(ctx context.Context, via *route) error {
+	if len(m.held()) == 0 {
+		return nil
+	}
+	stream, err := pb.NewWatchClient(via.conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+	// The buffer keeps the member reading while this goroutine sends a request for each lock.
+	messages, broken := make(chan *pb.WatchResponse, 4*watchesPerStream), make(chan error, 1)
+	m.client.tasks.Go(func() {
+		for {
+			message, err := receive(stream, via)
+			if err != nil {
+				broken <- err
+				return
+			}
+			select {
+			case messages <- message:
+			case <-ctx.Done():
+			}
+		}
+	})
+	w := claimWatches{stream: stream, via: via, unwatched: map[uint64]*Lock{}}
+	update, poll := time.After(watchDelay), time.After(pollInterval)
+	var wake signal
+	for err == nil {
+		select {
+		case err = <-broken:
+		case message := <-messages:
+			w.handle(message)
+		case <-wake:
+			wake, update = nil, time.After(watchDelay)
+		case <-update:
+			wake, err = m.wake, w.update(ctx, m.held())
+		case <-poll:
+			if err = w.update(ctx, m.held()); err == nil && len(w.locks) == 0 {
+				return nil
+			}
+			for _, lock := range w.unwatched {
+				if err == nil {
+					err = w.validate(ctx, lock)
+				}
+			}
+			poll = time.After(pollInterval)
+		}
+	}
+	return err
+}
+
+// claimWatches is the state of one stream. It ignores errors of Send, because Recv reports them.
+type claimWatches struct {
+	stream           pb.Watch_WatchClient
+	via              *route
+	locks, unwatched map[uint64]*Lock
+}
+
+func (w *claimWatches) update(ctx context.Context, held map[uint64]*Lock) error {
+	for id := range w.locks {
+		if held[id] == nil {
+			delete(w.unwatched, id)
+			_ = w.stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Cancel{Cancel: &pb.WatchCancel{WatchId: id}}})
+		}
+	}
+	for id, lock := range held {
+		if w.locks[id] != nil {
+			continue
+		}
+		from := lock.Token() + 1
+		if lock.claim.history != w.via.history {
+			// In this cluster the claim may still wait, or another claim may have its token.
+			from = 0
+			if err := w.validate(ctx, lock); err != nil {
+				return err
+			}
+		}
+		w.create(lock, from)
+	}
+	w.locks = held
+	return nil
+}
+
+// create watches a lock's key from a revision, or with 0 from a snapshot.
+func (w *claimWatches) create(lock *Lock, from uint64) {
+	_ = w.stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: &pb.WatchCreate{
+		WatchId: lock.claim.session.id, Key: lock.claim.state.Key, StartRevision: from, Snapshot: from == 0,
+		NoPut: true, ProgressIntervalMs: uint64(time.Hour.Milliseconds()),
+	}}})
+}
+
+func (w *claimWatches) handle(message *pb.WatchResponse) {
+	lock := w.locks[message.WatchId]
+	if lock == nil {
+		return
+	}
+	switch answer := message.Response.(type) {
+	case *pb.WatchResponse_Events:
+		if len(answer.Events.Events) > 0 {
+			lock.revoke()
+		}
+	case *pb.WatchResponse_Snapshot:
+		if keys := answer.Snapshot.Kvs; len(keys) == 0 || keys[0].CreateRevision != lock.Token() {
+			lock.revoke()
+		}
+	case *pb.WatchResponse_Canceled:
+		switch answer.Canceled.Reason {
+		case pb.WatchCanceled_REASON_COMPACTED, pb.WatchCanceled_REASON_SLOW:
+			w.create(lock, 0)
+		default:
+			w.unwatched[message.WatchId] = lock
+		}
+	}
+}
+
+func (w *claimWatches) validate(ctx context.Context, lock *Lock) error {
+	var reply pb.LockValidateResponse
+	token, _ := lock.claim.client.token.read(time.Second)
+	request := &pb.LockValidateRequest{Name: []byte(lock.Name()), Token: lock.Token()}
+	err := w.via.invoke(withToken(ctx, token), pb.Lock_Validate_FullMethodName, request, &reply)
+	if err == nil && !reply.Owner {
+		lock.revoke()
+	}
+	// A right that one lock has lost must not keep the others from being checked.
+	if errors.Is(refusal(err), ErrForbidden) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,237 @@
+package ringfence
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	pb "ringfence/ringfencepb"
+)
+
+var (
+	errLeaseOver     = errors.New("its lease ran out before the cluster renewed it")
+	errSessionEnded  = errors.New("the cluster has ended its session")
+	errSessionClosed = errors.New("its session was closed")
+)
+
+// The cluster remembers the answers to this many writes of a session.
+const sequenceWindow = 64
+
+// A session is a lease. Each lock has its own, so closing it also defeats any late request for the
+// lock. Once its context has ended, a session never revives.
+type session struct {
+	client *Client
+	id     uint64
+	ttl    time.Duration
+	ctx    context.Context
+	end    context.CancelCauseFunc
+
+	mu       sync.Mutex
+	deadline time.Time
+	expiry   *time.Timer
+	sequence uint64
+	writing  []openWrite
+}
+
+type openWrite struct {
+	sequence uint64
+	done     chan struct{}
+}
+
+// newSession starts to renew a session whose opening request was sent at the given time.
+func (c *Client) newSession(id uint64, ttl time.Duration, sent time.Time) *session {
+	s := &session{client: c, id: id, ttl: ttl}
+	s.ctx, s.end = context.WithCancelCause(context.Background())
+	s.deadline = s.leaseFrom(sent)
+	s.expiry = time.AfterFunc(time.Until(s.deadline), func() { s.check() })
+	c.renewer.add(s, sent)
+	return s
+}
+
+// leaseFrom leaves a tenth of the TTL for clock drift, late timers, and the work to stop.
+func (s *session) leaseFrom(sent time.Time) time.Time { return sent.Add(s.ttl - s.ttl/10) }
+
+// check reads the clock, and returns why the session has ended, or nil.
+func (s *session) check() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// Round(0) selects the wall clock. The monotonic one stops while the machine is suspended.
+	if now := time.Now(); !now.Before(s.deadline) || now.Round(0).After(s.deadline) {
+		s.end(errLeaseOver)
+	}
+	return context.Cause(s.ctx)
+}
+
+func (s *session) extend(sent time.Time) {
+	if s.check() != nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if deadline := s.leaseFrom(sent); deadline.After(s.deadline) {
+		s.deadline = deadline
+		s.expiry.Reset(time.Until(deadline))
+	}
+}
+
+// nextSequence numbers a write. It waits while the number would push an open write out of the
+// cluster's window. The caller calls finish after its last attempt.
+func (s *session) nextSequence(ctx context.Context) (id *pb.RequestId, finish func(), err error) {
+	s.mu.Lock()
+	for len(s.writing) > 0 && s.sequence+1-s.writing[0].sequence >= sequenceWindow {
+		oldest := s.writing[0].done
+		s.mu.Unlock()
+		select {
+		case <-oldest:
+		case <-ctx.Done():
+			return nil, nil, s.client.whyEnded(ctx, "")
+		}
+		s.mu.Lock()
+	}
+	defer s.mu.Unlock()
+	s.sequence++
+	write := openWrite{s.sequence, make(chan struct{})}
+	s.writing = append(s.writing, write)
+	return &pb.RequestId{SessionId: s.id, Sequence: write.sequence}, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.writing = slices.DeleteFunc(s.writing, func(other openWrite) bool { return other == write })
+		close(write.done)
+	}, nil
+}
+
+func (s *session) close() <-chan closing {
+	s.end(errSessionClosed)
+	s.expiry.Stop()
+	s.client.renewer.remove(s)
+	return s.client.closeSession(s.id)
+}
+
+type closing struct {
+	// The session surely had no claim left.
+	wasEmpty bool
+	err      error
+}
+
+// closeSession closes a session in the background, through any outage.
+func (c *Client) closeSession(id uint64) <-chan closing {
+	result := make(chan closing, 1)
+	c.closes.Go(func() {
+		var reply pb.SessionCloseResponse
+		attempts := 0
+		err := c.retry(c.running, func(ctx context.Context, via *route) error {
+			attempts++
+			return via.invoke(ctx, pb.Session_Close_FullMethodName, &pb.SessionCloseRequest{SessionId: id}, &reply)
+		})
+		if isSessionGone(err) {
+			err = nil
+		}
+		result <- closing{err == nil && attempts == 1 && reply.Deleted == 0, err}
+	})
+	return result
+}
+
+// The renewer renews all sessions of a client in batches, every third of their TTL.
+type renewer struct {
+	wake     signal
+	mu       sync.Mutex
+	sessions map[*session]*schedule
+	next     time.Time
+}
+
+type schedule struct {
+	due          time.Time
+	isUnanswered bool
+}
+
+func (r *renewer) add(s *session, sent time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	due := sent.Add(s.ttl / 3)
+	r.sessions[s] = &schedule{due: due}
+	if due.Before(r.next) {
+		r.next = due
+		r.wake.raise()
+	}
+}
+
+func (r *renewer) remove(s *session) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.sessions, s)
+}
+
+func (r *renewer) run(c *Client) {
+	for {
+		due, next := r.collect(c.router.doubts)
+		for batch := range slices.Chunk(due, 1000) {
+			c.tasks.Go(func() { r.renew(c, batch) })
+		}
+		select {
+		case <-time.After(time.Until(next)):
+		case <-r.wake:
+		case <-c.running.Done():
+			return
+		}
+	}
+}
+
+// collect returns the sessions that are due or nearly due, and the time of the next round.
+func (r *renewer) collect(doubts signal) (due []*session, next time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	r.next = now.Add(time.Hour)
+	for s, plan := range r.sessions {
+		if s.check() != nil {
+			delete(r.sessions, s)
+			continue
+		}
+		if plan.due.Sub(now) < s.ttl/20 {
+			if plan.isUnanswered {
+				doubts.raise()
+			}
+			// An unanswered renewal is repeated, but stays open: a late answer still counts.
+			*plan = schedule{now.Add(s.ttl / 6), true}
+			due = append(due, s)
+		}
+		if plan.due.Before(r.next) {
+			r.next = plan.due
+		}
+	}
+	return due, r.next
+}
+
+func (r *renewer) renew(c *Client, batch []*session) {
+	var request pb.SessionRenewRequest
+	var longest time.Duration
+	for _, s := range batch {
+		request.SessionIds, longest = append(request.SessionIds, s.id), max(longest, s.ttl)
+	}
+	ctx, cancel := context.WithTimeout(c.running, longest)
+	defer cancel()
+	var reply pb.SessionRenewResponse
+	var sent time.Time
+	err := c.retry(ctx, func(ctx context.Context, via *route) error {
+		sent = time.Now()
+		return via.invoke(ctx, pb.Session_RenewOnce_FullMethodName, &request, &reply)
+	})
+	if err != nil || len(reply.Renewals) != len(batch) {
+		if ctx.Err() == nil {
+			c.log.Warn("ringfence: the cluster refused a renewal", "error", err)
+		}
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i, s := range batch {
+		if !reply.Renewals[i].Alive {
+			s.end(errSessionEnded)
+		} else if plan := r.sessions[s]; plan != nil {
+			s.extend(sent)
+			*plan = schedule{due: sent.Add(s.ttl / 3)}
+		}
+	}
+}
