@@ -37,7 +37,7 @@ step_check() {
 }
 
 step_test() {
-    has dpkg-deb npm mmdebstrap buildah helm kubectl kube-apiserver openssl promtool systemd-analyze ip || return 0
+    has dpkg-deb npm mvn mmdebstrap buildah helm kubectl kube-apiserver openssl promtool systemd-analyze ip || return 0
     ((EUID == 0)) || { skip "installing the packages into roots of their own needs root" && return 0; }
     [[ ${RINGFENCED-} ]] || build_programs || return
     rm -rf "$work/tested" &&

@@ -163,6 +163,24 @@ step_chart() {
         mv "$stage/ringfence-$version.tgz" "$out/ringfence-$version-chart.tgz"
 }
 
+step_jar() {
+    has mvn jar flock || return 0
+    local built=$work/java name=ringfence-client-$version sources
+    sources=$(find src/java/{main,pom.xml} proto/ringfence LICENSE -type f | sort | xargs sha256sum)
+    # Two steps of the tests need the jar, perhaps at once. They share one build.
+    (
+        flock 9
+        if [[ $sources != "$(cat "$built/sources" 2>/dev/null)" ]]; then
+            rm -rf "$built" &&
+                mvn -B -q -f src/java -Dringfence.target="$built" -Dmaven.test.skip package &&
+                echo "$sources" >"$built/sources" || exit
+        fi
+        [[ -f $built/$name.jar ]] || { say "src/java/pom.xml needs the version $version." && exit 1; }
+        cp "$built/$name.jar" "$out" && cp src/java/pom.xml "$out/$name.pom" &&
+            jar --create --file "$out/$name-sources.jar" -C src/java/main .
+    ) 9>"$built.lock"
+}
+
 step_checksums() (
     cd "$out" && find . -maxdepth 1 -type f -name 'ringfence*' -printf '%P\0' | sort -z | xargs -0r sha256sum >SHA256SUMS
 )

@@ -18,7 +18,7 @@ jobs:
     strategy:
       matrix:
         include:
-          - {runner: ubuntu-24.04, steps: archive deb wheel npm image chart}
+          - {runner: ubuntu-24.04, steps: archive deb wheel npm image chart jar}
           - {runner: ubuntu-24.04-arm, steps: archive deb wheel npm image}
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 90

@@ -14,7 +14,7 @@ class Folder(Case):
         checked = run("sha256sum", "--check", "--strict", "SHA256SUMS", cwd=RELEASE)
         names = {line.removesuffix(": OK") for line in checked.splitlines()}
         self.assertEqual(names | {"SHA256SUMS"}, {file.name for file in RELEASE.iterdir()})
-        self.assertEqual(len(names), 7)
+        self.assertEqual(len(names), 10)
 
     def test_the_licences_cover_crates_c_libraries_and_the_page(self) -> None:
         text = package("*-licences-*.txt").read_text(encoding="utf-8")

@@ -1,0 +1,172 @@
+package ringfence;
+
+import io.grpc.StatusRuntimeException;
+import java.time.Duration;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import ringfence.RingfenceException.Kind;
+
+/** Retries calls, and owns the client's threads. */
+final class Calls {
+  private static final Logger LOG = LoggerFactory.getLogger(Calls.class);
+
+  /** One try. It throws {@link StatusRuntimeException}; its limit ends with its route. */
+  interface Attempt<T> {
+    T run(Route route, Limit limit) throws InterruptedException;
+  }
+
+  /** A background job, which the client's end interrupts. */
+  interface Task {
+    void run() throws InterruptedException;
+  }
+
+  final Router router;
+  final Duration timeout;
+
+  /** Ends when the client begins to close. */
+  final Ending open = new Ending();
+
+  private final TokenFile token;
+  private final ExecutorService tasks = Executors.newCachedThreadPool(job -> daemon("task", job));
+
+  /** Renews and expires leases. It never blocks, and runs none of the program's code. */
+  private final ScheduledThreadPoolExecutor timer =
+      new ScheduledThreadPoolExecutor(
+          1, job -> daemon("leases", job), new ThreadPoolExecutor.DiscardPolicy());
+
+  Calls(Router router, TokenFile token, Duration timeout) {
+    this.router = router;
+    this.token = token;
+    this.timeout = timeout;
+    timer.setRemoveOnCancelPolicy(true);
+    spawn(router::run);
+  }
+
+  static Thread daemon(String name, Runnable job) {
+    var thread = new Thread(job, "ringfence-" + name);
+    thread.setDaemon(true);
+    return thread;
+  }
+
+  void spawn(Task task) {
+    tasks.execute(
+        () -> {
+          try {
+            task.run();
+          } catch (InterruptedException stopped) {
+            LOG.trace("a task ended with its client");
+          }
+        });
+  }
+
+  Future<?> after(long nanos, Runnable job) {
+    return timer.schedule(job, nanos, TimeUnit.NANOSECONDS);
+  }
+
+  void stop() {
+    timer.shutdownNow();
+    tasks.shutdownNow();
+    try {
+      tasks.awaitTermination(TimeUnit.NANOSECONDS.convert(timeout), TimeUnit.NANOSECONDS);
+    } catch (InterruptedException interrupt) {
+      Thread.currentThread().interrupt();
+    }
+  }
+
+  /** Returns the limit for one request of the program. */
+  Limit request() {
+    return Limit.of(timeout, open);
+  }
+
+  /** Makes a request that is safe to repeat. */
+  <Q, A> A call(Limit limit, Rpc<Q, A> rpc, Q request) throws InterruptedException {
+    return retry(limit, (route, bound) -> route.call(rpc, request, bound));
+  }
+
+  /** Repeats the attempt until it succeeds, the cluster refuses it, or the limit is over. */
+  <T> T retry(Limit limit, Attempt<T> attempt) throws InterruptedException {
+    router.openCalls.incrementAndGet();
+    try {
+      String problem = "no answer";
+      int failures = 0;
+      for (Route route = router.route(limit); route != null; route = router.route(limit)) {
+        String used = token.current();
+        Limit bound = limit.and(route.ending());
+        Limit young = Limit.of(Router.PING_INTERVAL);
+        try {
+          return attempt.run(route, bound);
+        } catch (StatusRuntimeException error) {
+          Failure failure = Failure.of(error);
+          if (!isWorthRetrying(failure, used)) {
+            throw failure.toException();
+          }
+          if (!bound.isOver()) {
+            problem = route.address() + ": " + failure.message();
+            failures = young.isOver() ? 0 : failures + 1;
+            router.doubt();
+            bound.atMost(Limit.backoff(failures)).sleep();
+          }
+        }
+      }
+      throw whyOver(limit, problem);
+    } finally {
+      router.openCalls.decrementAndGet();
+    }
+  }
+
+  private boolean isWorthRetrying(Failure failure, String usedToken) {
+    return failure.isTransient() || failure.isForbidden() && !token.reload().equals(usedToken);
+  }
+
+  RingfenceException whyOver(Limit limit, String problem) {
+    if (limit.cause() != null) {
+      return new RingfenceException(Kind.CLOSED, limit.cause());
+    }
+    String trouble = router.trouble();
+    return new RingfenceException(
+        Kind.UNAVAILABLE, "the cluster is unavailable: " + (trouble.isEmpty() ? problem : trouble));
+  }
+
+  /** Like {@link #retry}, but without a thread. It fails with the last gRPC error. */
+  <T> CompletableFuture<T> retryAsync(Limit limit, Function<Route, CompletableFuture<T>> attempt) {
+    var result = new CompletableFuture<T>();
+    router.openCalls.incrementAndGet();
+    result.whenComplete((value, error) -> router.openCalls.decrementAndGet());
+    tryAsync(limit, attempt, result, 0);
+    return result;
+  }
+
+  private <T> void tryAsync(
+      Limit limit,
+      Function<Route, CompletableFuture<T>> attempt,
+      CompletableFuture<T> result,
+      int failures) {
+    Route route = router.route();
+    String used = token.current();
+    CompletableFuture<T> call =
+        route == null
+            ? CompletableFuture.failedFuture(Failure.retry("no member answers"))
+            : route.ending().bind(attempt.apply(route));
+    call.whenComplete(
+        (value, error) -> {
+          if (error == null) {
+            result.complete(value);
+          } else if (limit.isOver() || !isWorthRetrying(Failure.of(error), used)) {
+            result.completeExceptionally(error);
+          } else {
+            router.doubt();
+            after(
+                Limit.backoff(failures).toNanos(),
+                () -> tryAsync(limit, attempt, result, failures + 1));
+          }
+        });
+  }
+}

@@ -1,0 +1,109 @@
+package ringfence;
+
+import com.google.protobuf.ByteString;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.Optional;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import ringfence.v1.ElectionOuterClass.ElectionLeaderRequest;
+import ringfence.v1.ElectionOuterClass.ElectionLeaderResponse;
+import ringfence.v1.ElectionOuterClass.ElectionObserveRequest;
+import ringfence.v1.LockOuterClass.LockDescribeRequest;
+
+/** Picks one leader among its candidates, in the order of their arrival. It is immutable. */
+public final class Election {
+  private static final Logger LOG = LoggerFactory.getLogger(Election.class);
+
+  private final Calls calls;
+  private final ByteString name;
+  private final LockRequest request;
+
+  Election(Calls calls, ByteString name, LockRequest request) {
+    this.calls = calls;
+    this.name = name;
+    this.request = request;
+  }
+
+  /** Sets how long this candidate's leadership outlives its death; by default 10 seconds. */
+  public Election withTtl(Duration ttl) {
+    return new Election(calls, name, request.withTtl(ttl));
+  }
+
+  /** Returns a candidate that campaigns in the background once it is started. */
+  public LeaderLatch latch(String id) {
+    return new LeaderLatch(calls, this, request.withValue(id), id);
+  }
+
+  /**
+   * Campaigns, and runs the work in this thread in each term. After a loss it waits for the work to
+   * return, logs its exception, and campaigns again, through any outage. If the work returns or
+   * throws while it still leads, this method resigns and does the same.
+   *
+   * @throws RingfenceException if the client closes, or the cluster refuses the candidate
+   */
+  public <E extends Exception> void lead(String id, Work<E> work) throws E, InterruptedException {
+    Objects.requireNonNull(work, "work");
+    while (true) {
+      LockLostException loss =
+          request.withValue(id).acquire(Limit.until(calls.open), Lock.Use.SCOPED).run(work);
+      if (loss == null) {
+        return;
+      }
+      if (!calls.open.isOver()) {
+        LOG.warn("a term of leadership ended", loss);
+      }
+    }
+  }
+
+  /** Returns the current leader, if there is one. */
+  public Optional<Participant> leader() throws InterruptedException {
+    return leaderOf(
+        calls.call(
+            calls.request(), Rpc.LEADER, ElectionLeaderRequest.newBuilder().setName(name).build()));
+  }
+
+  /** Returns the leader, and then up to 1000 waiting candidates in order. */
+  public List<Participant> participants() throws InterruptedException {
+    var queue =
+        calls.call(
+            calls.request(), Rpc.DESCRIBE, LockDescribeRequest.newBuilder().setName(name).build());
+    var claims = new ArrayList<>(queue.getOwnersList());
+    claims.addAll(queue.getWaitersList());
+    return claims.stream().map(Participant::of).toList();
+  }
+
+  /** Yields the leader now and after each change. It may skip short terms. */
+  public Feed<Optional<Participant>> observe() throws InterruptedException {
+    return new Leaders().start();
+  }
+
+  private static Optional<Participant> leaderOf(ElectionLeaderResponse answer) {
+    return answer.hasLeader() ? Optional.of(Participant.of(answer.getLeader())) : Optional.empty();
+  }
+
+  private final class Leaders
+      extends Follower<ElectionObserveRequest, ElectionLeaderResponse, Optional<Participant>> {
+    private Participant last;
+
+    Leaders() {
+      super(Election.this.calls, Rpc.OBSERVE);
+    }
+
+    @Override
+    ElectionObserveRequest resume(Route route) {
+      return ElectionObserveRequest.newBuilder().setName(name).build();
+    }
+
+    @Override
+    void handle(ElectionLeaderResponse message, Route route, Limit limit) {
+      Participant now = Participant.of(message.getLeader());
+      if (!now.equals(last)) {
+        last = now;
+        items.add(leaderOf(message));
+      }
+    }
+  }
+}

@@ -1,0 +1,58 @@
+package ringfence;
+
+import java.util.HashSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+
+/** The end of a client, route, session or lock. Unlike a future's, its listeners can leave. */
+final class Ending {
+  private final Set<Runnable> listeners = new HashSet<>();
+  private volatile String cause;
+
+  boolean isOver() {
+    return cause != null;
+  }
+
+  String cause() {
+    return cause;
+  }
+
+  /** Runs the listeners in this thread, and returns false if it had ended before. */
+  boolean end(String why) {
+    List<Runnable> waiting;
+    synchronized (this) {
+      if (isOver()) {
+        return false;
+      }
+      cause = why;
+      waiting = List.copyOf(listeners);
+      listeners.clear();
+    }
+    waiting.forEach(Runnable::run);
+    return true;
+  }
+
+  /** Adds a listener, which must not block. After the end, it runs at once. */
+  void add(Runnable listener) {
+    synchronized (this) {
+      if (!isOver()) {
+        listeners.add(listener);
+        return;
+      }
+    }
+    listener.run();
+  }
+
+  synchronized void remove(Runnable listener) {
+    listeners.remove(listener);
+  }
+
+  /** Makes the future fail at the end. */
+  <T> CompletableFuture<T> bind(CompletableFuture<T> future) {
+    Runnable fail = () -> future.completeExceptionally(Failure.retry(cause));
+    add(fail);
+    future.whenComplete((value, error) -> remove(fail));
+    return future;
+  }
+}

@@ -1,0 +1,142 @@
+package ringfence;
+
+import java.time.Duration;
+import java.util.ArrayDeque;
+import java.util.Iterator;
+import java.util.NoSuchElementException;
+import java.util.Optional;
+import java.util.Queue;
+import java.util.function.BooleanSupplier;
+import ringfence.RingfenceException.Kind;
+
+/** A feed that reopens its stream. Subclasses turn the stream's messages into items. */
+abstract class Follower<Q, A, T> implements Feed<T> {
+  /** Even the shortest poll has time to take the messages that have arrived. */
+  private static final Duration POLL_MIN = Duration.ofMillis(1);
+
+  final Queue<T> items = new ArrayDeque<>();
+  private final Calls calls;
+  private final Rpc<Q, A> rpc;
+  private final Ending ending = new Ending();
+  private volatile Stream<Q, A> stream;
+  private boolean isStarted;
+
+  Follower(Calls calls, Rpc<Q, A> rpc) {
+    this.calls = calls;
+    this.rpc = rpc;
+  }
+
+  /** Returns the first request of a new stream. */
+  abstract Q resume(Route route);
+
+  abstract void handle(A message, Route route, Limit limit) throws InterruptedException;
+
+  /** Waits for the first message. */
+  Feed<T> start() throws InterruptedException {
+    try {
+      readUntil(() -> isStarted, Limit.FOREVER);
+    } finally {
+      if (!isStarted) {
+        close();
+      }
+    }
+    return this;
+  }
+
+  @Override
+  public Optional<T> poll(Duration wait) throws InterruptedException {
+    try {
+      if (items.isEmpty() || ending.isOver()) {
+        readUntil(() -> !items.isEmpty(), wait.compareTo(POLL_MIN) > 0 ? wait : POLL_MIN);
+      }
+    } catch (RingfenceException error) {
+      if (error.kind() != Kind.UNAVAILABLE) {
+        throw error;
+      }
+    }
+    return Optional.ofNullable(items.poll());
+  }
+
+  private void readUntil(BooleanSupplier isDone, Duration wait) throws InterruptedException {
+    try {
+      calls.retry(
+          Limit.of(wait, calls.open, ending),
+          (route, limit) -> {
+            while (!isDone.getAsBoolean()) {
+              if (!readOne(route, limit)) {
+                throw Failure.retry("no message");
+              }
+            }
+            return null;
+          });
+    } finally {
+      if (ending.isOver()) {
+        close();
+      }
+    }
+  }
+
+  private boolean readOne(Route route, Limit limit) throws InterruptedException {
+    if (stream == null || stream.route != route) {
+      dropStream();
+      Q request = resume(route);
+      stream = new Stream<>(route, rpc);
+      stream.send(request);
+    }
+    try {
+      A message = stream.read(limit);
+      if (message != null) {
+        handle(message, route, calls.request().and(ending).and(route.ending()));
+        isStarted = true;
+      }
+      return message != null;
+    } catch (RuntimeException | InterruptedException error) {
+      dropStream();
+      throw error;
+    }
+  }
+
+  private void dropStream() {
+    if (stream != null) {
+      stream.close();
+      stream = null;
+    }
+  }
+
+  @Override
+  public Iterator<T> iterator() {
+    return new Iterator<>() {
+      private T ahead;
+
+      @Override
+      public boolean hasNext() {
+        try {
+          ahead = ahead != null ? ahead : take();
+        } catch (InterruptedException interrupt) {
+          Thread.currentThread().interrupt();
+        } catch (RingfenceException error) {
+          if (error.kind() != Kind.CLOSED) {
+            throw error;
+          }
+        }
+        return ahead != null;
+      }
+
+      @Override
+      public T next() {
+        if (!hasNext()) {
+          throw new NoSuchElementException("the feed has ended");
+        }
+        T item = ahead;
+        ahead = null;
+        return item;
+      }
+    };
+  }
+
+  @Override
+  public void close() {
+    ending.end("the feed is closed");
+    Optional.ofNullable(stream).ifPresent(Stream::close);
+  }
+}

@@ -1,0 +1,101 @@
+package ringfence;
+
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+
+/** Bounds a wait by a deadline of {@link System#nanoTime}, and by any of some endings. */
+record Limit(long deadline, List<Ending> endings) {
+  static final Duration FOREVER = Duration.ofDays(36_500);
+
+  static Limit of(Duration time, Ending... endings) {
+    long nanos = Math.min(TimeUnit.NANOSECONDS.convert(time), FOREVER.toNanos());
+    return new Limit(System.nanoTime() + Math.max(nanos, 0), List.of(endings));
+  }
+
+  static Limit until(Ending... endings) {
+    return of(FOREVER, endings);
+  }
+
+  /** Returns a pause of 10 to 500 ms, which is longer after more failures. */
+  static Duration backoff(int failures) {
+    int half = Math.min(10 << Math.min(failures, 5), 250);
+    return Duration.ofMillis(half + ThreadLocalRandom.current().nextInt(half));
+  }
+
+  Limit and(Ending ending) {
+    var all = new ArrayList<>(endings);
+    all.add(ending);
+    return new Limit(deadline, all);
+  }
+
+  Limit atMost(Duration time) {
+    return nanosLeft() < time.toNanos() ? this : new Limit(of(time).deadline, endings);
+  }
+
+  long nanosLeft() {
+    return deadline - System.nanoTime();
+  }
+
+  /** Returns the cause of an ending that is over, or null. */
+  String cause() {
+    for (Ending ending : endings) {
+      if (ending.isOver()) {
+        return ending.cause();
+      }
+    }
+    return null;
+  }
+
+  boolean isOver() {
+    return nanosLeft() <= 0 || cause() != null;
+  }
+
+  void sleep() throws InterruptedException {
+    await(new CompletableFuture<>());
+  }
+
+  /** Returns whether the future was done within the limit. */
+  boolean await(CompletableFuture<?> future) throws InterruptedException {
+    var woken = new CountDownLatch(1);
+    Runnable wake = woken::countDown;
+    future.whenComplete((value, error) -> wake.run());
+    endings.forEach(ending -> ending.add(wake));
+    try {
+      woken.await(nanosLeft(), TimeUnit.NANOSECONDS);
+    } finally {
+      endings.forEach(ending -> ending.remove(wake));
+    }
+    return future.isDone();
+  }
+
+  /** Like {@link #await}, for cleanups. It keeps an interrupt for later. */
+  boolean awaitUninterruptibly(CompletableFuture<?> future) {
+    try {
+      return await(future);
+    } catch (InterruptedException interrupt) {
+      boolean isDone = awaitUninterruptibly(future);
+      Thread.currentThread().interrupt();
+      return isDone;
+    }
+  }
+
+  /** Returns a call's answer, or throws its gRPC error. The call stays open after the limit. */
+  <T> T get(CompletableFuture<T> call) throws InterruptedException {
+    if (!await(call)) {
+      throw Failure.retry("no answer");
+    }
+    try {
+      return call.get();
+    } catch (ExecutionException | CancellationException error) {
+      throw Status.fromThrowable(error).asRuntimeException(Status.trailersFromThrowable(error));
+    }
+  }
+}

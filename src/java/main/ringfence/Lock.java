@@ -1,0 +1,218 @@
+package ringfence;
+
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.Objects;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import ringfence.v1.Common.Claim;
+
+/** A granted lock, or one term of a leader. It renews itself, and any thread may use it. */
+public final class Lock implements AutoCloseable {
+  private static final Logger LOG = LoggerFactory.getLogger(Lock.class);
+  private static final String RELEASED = "the program has released it";
+  private static final String REVOKED = "it was released by force, or the cluster no longer has it";
+
+  /** Whether the client knows when the work ends, as it does with a {@link Work}. */
+  enum Use {
+    MANUAL,
+    SCOPED
+  }
+
+  final Session session;
+  final Claim claim;
+  final Route.History history;
+  final Ending ending = new Ending();
+  private final Ringfence client;
+  private final Use use;
+  private final Thread acquirer = Thread.currentThread();
+  private final Runnable onClientClose = this::clientCloses;
+  private final AtomicBoolean isFinished = new AtomicBoolean();
+  private final AtomicBoolean isClosed = new AtomicBoolean();
+
+  Lock(Ringfence client, Session session, Claim claim, Route.History history, Use use) {
+    this.client = client;
+    this.session = session;
+    this.claim = claim;
+    this.history = history;
+    this.use = use;
+    session.ending.add(() -> ending.end(session.ending.cause()));
+    client.monitor(this);
+    client.calls.open.add(onClientClose);
+  }
+
+  /** Returns the name of the lock or the election. */
+  public String name() {
+    return claim.getName().toStringUtf8();
+  }
+
+  /** Returns the fencing token, which is greater than that of every earlier holder. */
+  public long token() {
+    return claim.getToken();
+  }
+
+  /** Reads the clock and sends no request, so it is right just after a long pause of the JVM. */
+  public boolean isHeld() {
+    if (!session.isAlive()) {
+      ending.end(session.ending.cause());
+    }
+    return !ending.isOver();
+  }
+
+  /** Throws {@link LockLostException} with the reason unless {@link #isHeld}. */
+  public void check() {
+    if (!isHeld()) {
+      throw loss();
+    }
+  }
+
+  /** Calls the listener on another thread if the lock is lost, or has been. */
+  public void onLost(Consumer<LockLostException> listener) {
+    Objects.requireNonNull(listener, "listener");
+    ending.add(
+        () -> {
+          if (isLost()) {
+            client.callbacks.execute(() -> listener.accept(loss()));
+          }
+        });
+  }
+
+  /**
+   * Returns keys whose writes take effect only while the lock is held. Its calls wait out an outage
+   * while the lease lasts. A write that is under way at a loss may have been done before it.
+   */
+  public Kv kv() {
+    return new Kv(client, this);
+  }
+
+  /**
+   * Makes sure that the connection's transaction can't commit after one of a later holder. Call it
+   * first in each transaction. If it fails, it rolls back. The database needs the output of {@code
+   * ringfence fence sql}. In MySQL, DDL ends the protection.
+   *
+   * @throws LockLostException if the lock is lost, or the database has seen a higher token
+   */
+  public void fence(Connection connection) throws SQLException {
+    SqlFence.check(this, connection);
+  }
+
+  /**
+   * Releases the lock. In an outage it returns after the client's timeout, and the client keeps
+   * trying. Further calls do nothing.
+   *
+   * @throws LockLostException if it was lost, so that the work may have overlapped with another's
+   */
+  @Override
+  public void close() {
+    LockLostException loss = release();
+    if (loss != null) {
+      throw loss;
+    }
+  }
+
+  LockLostException loss() {
+    return new LockLostException(name(), ending.cause());
+  }
+
+  private boolean isLost() {
+    return !isHeld() && !RELEASED.equals(ending.cause());
+  }
+
+  /** Notes that the cluster no longer has the claim. */
+  void revoke() {
+    session.ending.end(REVOKED);
+  }
+
+  /** Makes all checks fail, but keeps the claim until {@link #release}. */
+  void retire() {
+    if (isHeld()) {
+      ending.end(RELEASED);
+    }
+  }
+
+  /** Like {@link #close}, but returns the loss, or null. */
+  LockLostException release() {
+    if (isClosed.getAndSet(true)) {
+      return null;
+    }
+    retire();
+    CompletableFuture<Boolean> wasEmpty = finish(true);
+    if (!Session.LEASE_OVER.equals(ending.cause())
+        && !Limit.of(client.calls.timeout).awaitUninterruptibly(wasEmpty)) {
+      LOG.warn("the released lock {} may stay until its TTL: the cluster doesn't answer", name());
+    }
+    if (isLost()) {
+      return loss();
+    }
+    return wasEmpty.getNow(false) ? new LockLostException(name(), REVOKED) : null;
+  }
+
+  /** Ends the lock's use of the client. */
+  private CompletableFuture<Boolean> finish(boolean releases) {
+    var wasEmpty = CompletableFuture.completedFuture(false);
+    if (!isFinished.getAndSet(true)) {
+      client.calls.open.remove(onClientClose);
+      if (releases) {
+        wasEmpty = client.sessions.close(session);
+      }
+      client.leave();
+    }
+    return wasEmpty;
+  }
+
+  private void clientCloses() {
+    ending.end("its client was closed");
+    if (use == Use.MANUAL) {
+      // The work may still run, and may never release the lock. Leave it to its TTL.
+      session.isAbandoned = true;
+      session.ending.add(() -> finish(false));
+    }
+  }
+
+  /** Runs the work and releases. Returns a loss, with the work's exception attached, or null. */
+  <E extends Exception> LockLostException run(Work<E> work) throws E, InterruptedException {
+    var interrupter = new Interrupter();
+    ending.add(interrupter);
+    try {
+      check();
+      work.run(this);
+      return release();
+    } catch (Exception error) {
+      boolean isOthersInterrupt = !interrupter.stop() && error instanceof InterruptedException;
+      LockLostException loss = release();
+      if (loss == null || isOthersInterrupt) {
+        throw error;
+      }
+      loss.addSuppressed(error);
+      return loss;
+    } finally {
+      interrupter.stop();
+      release();
+    }
+  }
+
+  /** Interrupts the work at a loss, and makes sure that no interrupt outlives the work. */
+  private final class Interrupter implements Runnable {
+    private boolean isStopped;
+    private boolean hasFired;
+
+    @Override
+    public synchronized void run() {
+      if (!isStopped && !RELEASED.equals(ending.cause()) && !acquirer.isInterrupted()) {
+        hasFired = true;
+        acquirer.interrupt();
+      }
+    }
+
+    synchronized boolean stop() {
+      if (hasFired && !isStopped) {
+        Thread.interrupted();
+      }
+      isStopped = true;
+      return hasFired;
+    }
+  }
+}

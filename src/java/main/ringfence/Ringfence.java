@@ -1,0 +1,162 @@
+package ringfence;
+
+import io.grpc.Channel;
+import io.grpc.ClientInterceptors;
+import io.grpc.stub.MetadataUtils;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Executor;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+import ringfence.RingfenceException.Kind;
+import ringfence.v1.SessionOuterClass.SessionClaim;
+import ringfence.v1.WatchOuterClass.WatchCreate;
+
+/**
+ * A client of one cluster. It renews leases and moves between members in the background. Make one
+ * and share it between threads.
+ *
+ * <pre>{@code
+ * try (var client = Ringfence.connect(); var lock = client.lock("nightly-job").acquire()) {
+ *   report(lock.token());
+ * }
+ * }</pre>
+ */
+public final class Ringfence implements AutoCloseable {
+  private static final Logger LOG = LoggerFactory.getLogger(Ringfence.class);
+
+  final Calls calls;
+  final Sessions sessions;
+
+  /** Runs the program's listeners, also after a close. Its threads end when they are idle. */
+  final Executor callbacks =
+      new ThreadPoolExecutor(
+          0,
+          Integer.MAX_VALUE,
+          100,
+          TimeUnit.MILLISECONDS,
+          new SynchronousQueue<>(),
+          job -> Calls.daemon("listener", job));
+
+  private final List<Monitor> monitors = new ArrayList<>();
+
+  /** Counts the waits and locks, and the client itself until it closes. */
+  private final AtomicInteger users = new AtomicInteger(1);
+
+  private final CompletableFuture<Void> idle = new CompletableFuture<>();
+  private final CompletableFuture<Void> closed;
+
+  Ringfence(Calls calls, String owner) {
+    this.calls = calls;
+    sessions = new Sessions(calls, owner);
+    closed =
+        idle.thenRunAsync(
+            () -> {
+              sessions.drain();
+              calls.stop();
+            },
+            job -> Calls.daemon("close", job).start());
+  }
+
+  /** Finds the cluster as the command line does, and waits until a member answers. */
+  public static Ringfence connect() throws InterruptedException {
+    return builder().connect();
+  }
+
+  /** Returns the default settings, to change some before connecting. */
+  public static Settings builder() {
+    return new Settings();
+  }
+
+  /** Describes the exclusive lock of this name. */
+  public LockRequest lock(String name) {
+    return new LockRequest(
+        this,
+        SessionClaim.newBuilder().setName(Kv.bytes(name, "name")).build(),
+        Duration.ofSeconds(10));
+  }
+
+  /** Returns the election of this name. Elections and locks share their names. */
+  public Election election(String name) {
+    return new Election(calls, Kv.bytes(name, "name"), lock(name));
+  }
+
+  /** Returns a candidate that publishes this id, such as its address, while it leads. */
+  public LeaderLatch leaderLatch(String name, String id) {
+    return election(name).latch(id);
+  }
+
+  /** Describes a watch of the keys with a prefix. */
+  public Watch watch(String prefix) {
+    return new Watch(
+        calls, WatchCreate.newBuilder().setKey(Kv.bytes(prefix, "prefix")).setPrefix(true));
+  }
+
+  /** Returns the keys, without a fence. */
+  public Kv kv() {
+    return new Kv(this, null);
+  }
+
+  /**
+   * Returns a channel to a working member, for the stubs in {@code ringfence.v1}. It sends the
+   * current token, and retries nothing. Ask for it again for each call.
+   */
+  public Channel channel() throws InterruptedException {
+    Route route = calls.retry(calls.request(), (found, limit) -> found);
+    return ClientInterceptors.intercept(
+        route.channel(), MetadataUtils.newAttachHeadersInterceptor(route.token().headers()));
+  }
+
+  /**
+   * Ends all waits and feeds, and makes all locks count as lost. It never releases a lock under
+   * running work: it waits until each {@link Work} has returned, and each other lock or latch is
+   * closed or has expired. After the client's timeout it returns, and finishes in the background.
+   */
+  @Override
+  public void close() {
+    if (calls.open.end("the client is closed")) {
+      leave();
+    }
+    if (Limit.of(calls.timeout).awaitUninterruptibly(idle)) {
+      closed.join();
+    } else {
+      LOG.warn("a lock is still in use; the client closes when it is released");
+    }
+  }
+
+  /** Keeps the connections open until {@link #leave}. */
+  void enter() {
+    users.incrementAndGet();
+    if (calls.open.isOver()) {
+      leave();
+      throw new RingfenceException(Kind.CLOSED, calls.open.cause());
+    }
+  }
+
+  void leave() {
+    if (users.decrementAndGet() == 0) {
+      idle.complete(null);
+    }
+  }
+
+  /** Gives the lock to a monitor that has room. */
+  void monitor(Lock lock) {
+    synchronized (monitors) {
+      for (Monitor monitor : monitors) {
+        if (monitor.add(lock)) {
+          return;
+        }
+      }
+      var monitor = new Monitor(calls);
+      monitor.add(lock);
+      monitors.add(monitor);
+      calls.spawn(monitor::run);
+    }
+  }
+}

@@ -1,0 +1,127 @@
+package ringfence;
+
+import io.grpc.StatusRuntimeException;
+import java.time.Duration;
+import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import ringfence.RingfenceException.Kind;
+import ringfence.v1.Common.RequestId;
+import ringfence.v1.KvOuterClass.TxnRequest;
+import ringfence.v1.KvOuterClass.TxnResponse;
+
+/**
+ * A lease. Each lock has its own, so closing it also defeats any late request for the lock. Once it
+ * has ended, a session never revives.
+ */
+final class Session {
+  static final String LEASE_OVER = "its lease ran out before the cluster renewed it";
+  static final String ENDED = "the cluster has ended its session";
+
+  /** The cluster remembers the answers to this many writes of a session. */
+  private static final int SEQUENCE_WINDOW = 64;
+
+  /** A time on two clocks, because the monotonic one stops while the machine is suspended. */
+  record Moment(long nanos, long wallMillis) {
+    static Moment now() {
+      return new Moment(System.nanoTime(), System.currentTimeMillis());
+    }
+
+    long nanosAgo() {
+      long byWall = TimeUnit.MILLISECONDS.toNanos(System.currentTimeMillis() - wallMillis);
+      return Math.max(System.nanoTime() - nanos, byWall);
+    }
+  }
+
+  final long id;
+  final long ttlNanos;
+  final Ending ending = new Ending();
+
+  /** When the last acknowledged renewal was sent. */
+  volatile Moment renewed;
+
+  /** When the last renewal was due, by {@link System#nanoTime}. */
+  volatile long asked;
+
+  volatile boolean isAbandoned;
+  private final TreeMap<Long, CompletableFuture<Void>> openWrites = new TreeMap<>();
+  private long sequence;
+
+  Session(long id, Duration ttl, Moment sent) {
+    this.id = id;
+    ttlNanos = TimeUnit.NANOSECONDS.convert(ttl);
+    renewed = sent;
+    asked = sent.nanos;
+  }
+
+  /** Leaves a tenth of the TTL for clock drift, late timers, and the work to stop. */
+  long nanosLeft() {
+    return ttlNanos - ttlNanos / 10 - renewed.nanosAgo();
+  }
+
+  /** Reads the clock. */
+  boolean isAlive() {
+    if (nanosLeft() <= 0) {
+      ending.end(LEASE_OVER);
+    }
+    return !ending.isOver();
+  }
+
+  void extend(Moment sent) {
+    if (isAlive()) {
+      synchronized (this) {
+        renewed = sent.nanos - renewed.nanos > 0 ? sent : renewed;
+      }
+    }
+  }
+
+  /** Sends a transaction under one request id until the cluster answers. */
+  TxnResponse write(Calls calls, Limit limit, TxnRequest.Builder txn) throws InterruptedException {
+    long number = nextSequence(calls, limit);
+    var request =
+        txn.setRequestId(RequestId.newBuilder().setSessionId(id).setSequence(number)).build();
+    var mayBeDone = new AtomicBoolean();
+    try {
+      return calls.retry(
+          limit,
+          (route, bound) -> {
+            try {
+              return route.call(Rpc.TXN, request, bound);
+            } catch (StatusRuntimeException error) {
+              mayBeDone.compareAndSet(false, Failure.of(error).isAmbiguous());
+              throw error;
+            }
+          });
+    } catch (RingfenceException error) {
+      if (error.isSessionGone()) {
+        ending.end(ENDED);
+      }
+      String doubt = "the write's outcome is unknown: " + error.getMessage();
+      throw mayBeDone.get()
+          ? new RingfenceException(Kind.UNKNOWN_OUTCOME, "", doubt, error)
+          : error;
+    } finally {
+      synchronized (this) {
+        openWrites.remove(number).complete(null);
+      }
+    }
+  }
+
+  /** Waits while the next number would push an open write out of the cluster's window. */
+  private long nextSequence(Calls calls, Limit limit) throws InterruptedException {
+    while (true) {
+      CompletableFuture<Void> oldest;
+      synchronized (this) {
+        if (openWrites.isEmpty() || sequence + 1 - openWrites.firstKey() < SEQUENCE_WINDOW) {
+          openWrites.put(++sequence, new CompletableFuture<>());
+          return sequence;
+        }
+        oldest = openWrites.firstEntry().getValue();
+      }
+      if (!limit.await(oldest)) {
+        throw calls.whyOver(limit, "earlier writes have no answer");
+      }
+    }
+  }
+}

@@ -1,0 +1,169 @@
+package ringfence;
+
+import java.lang.management.ManagementFactory;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
+
+/** Configures a client. Each setting wins over its environment variable. */
+public final class Settings {
+  /** Matches what env files and editors leave around a value. */
+  private static final String PADDING = "\\s\\h\"'“”„‘’\\x{feff}";
+
+  private static final Pattern ENDPOINT =
+      Pattern.compile("(?:(?i:(https?)://)?(\\[[\\w:.]+\\]|[\\w.-]+):)?(\\d{1,9})/*");
+  private static final List<String> LOOPBACK = List.of("127.0.0.1", "localhost", "[::1]");
+
+  private Map<String, String> environment = System.getenv();
+  private final Map<String, Path> files = new HashMap<>();
+  private String endpoints;
+  private String owner;
+  private Duration timeout = Duration.ofSeconds(10);
+
+  Settings() {}
+
+  /** Names members as host:port, like RINGFENCE_ENDPOINTS. The client finds the others. */
+  public Settings endpoints(String... members) {
+    endpoints = String.join(",", members);
+    return this;
+  }
+
+  /** Names a PEM file with the members' CAs, like RINGFENCE_CACERT. It switches TLS on. */
+  public Settings caCert(Path file) {
+    files.put("RINGFENCE_CACERT", Objects.requireNonNull(file, "file"));
+    return this;
+  }
+
+  /** Names the client's PEM files, like RINGFENCE_CERT and RINGFENCE_CERT_KEY. */
+  public Settings certificate(Path cert, Path key) {
+    files.put("RINGFENCE_CERT", Objects.requireNonNull(cert, "cert"));
+    files.put("RINGFENCE_CERT_KEY", Objects.requireNonNull(key, "key"));
+    return this;
+  }
+
+  /** Names a file with a token, like RINGFENCE_CREDENTIALS. */
+  public Settings credentials(Path file) {
+    files.put("RINGFENCE_CREDENTIALS", Objects.requireNonNull(file, "file"));
+    return this;
+  }
+
+  /** Limits one request with its retries, but no wait. The default is 10 seconds. */
+  public Settings timeout(Duration limit) {
+    require(limit.compareTo(Duration.ZERO) > 0, "the timeout must be positive, not " + limit);
+    timeout = limit;
+    return this;
+  }
+
+  /** Describes this process to operators. The default names its id and host. */
+  public Settings owner(String description) {
+    owner = Objects.requireNonNull(description, "description");
+    return this;
+  }
+
+  /** Replaces the process's environment. With an empty one, saved logins are ignored too. */
+  public Settings environment(Map<String, String> variables) {
+    environment = Map.copyOf(variables);
+    return this;
+  }
+
+  /** Returns a client once a member with a majority answers. */
+  public Ringfence connect() throws InterruptedException {
+    Ringfence client = build();
+    try {
+      client.calls.retry(client.calls.request(), (route, limit) -> route);
+      return client;
+    } catch (InterruptedException | RuntimeException error) {
+      client.close();
+      throw error;
+    }
+  }
+
+  /** Returns a client without waiting. Use it in a service that must start during an outage. */
+  public Ringfence build() {
+    Path ca = file("RINGFENCE_CACERT");
+    Path cert = file("RINGFENCE_CERT");
+    Path key = file("RINGFENCE_CERT_KEY");
+    require((cert == null) == (key == null), "give RINGFENCE_CERT and RINGFENCE_CERT_KEY together");
+    require(cert == null || ca != null, "a client certificate needs caCert or RINGFENCE_CACERT");
+    List<String> addresses = addresses(ca != null);
+    Path tokenFile = file("RINGFENCE_CREDENTIALS");
+    var token = new TokenFile(tokenFile != null ? tokenFile : savedLogin(addresses));
+    var router = new Router(addresses, new TlsFiles(ca, cert, key), token);
+    String process =
+        owner != null ? owner : "java " + ManagementFactory.getRuntimeMXBean().getName();
+    return new Ringfence(new Calls(router, token, timeout), process);
+  }
+
+  static void require(boolean condition, String message) {
+    if (!condition) {
+      throw new IllegalArgumentException(message);
+    }
+  }
+
+  private String home() {
+    return environment.getOrDefault("HOME", System.getProperty("user.home"));
+  }
+
+  private Path file(String variable) {
+    if (files.containsKey(variable) || !environment.containsKey(variable)) {
+      return files.get(variable);
+    }
+    String path =
+        environment.get(variable).replaceAll("^[" + PADDING + "]+|[" + PADDING + "]+$", "");
+    require(!path.isEmpty(), variable + " is empty; name a file, or unset it");
+    return path.startsWith("~/") ? Path.of(home(), path.substring(2)) : Path.of(path);
+  }
+
+  private List<String> addresses(boolean hasTls) {
+    String source = endpoints != null ? "the endpoints" : "RINGFENCE_ENDPOINTS";
+    String list =
+        endpoints != null ? endpoints : environment.getOrDefault(source, "7601,7602,7603");
+    var addresses = new ArrayList<String>();
+    String host = LOOPBACK.get(0);
+    for (Matcher items = Pattern.compile("[^,;" + PADDING + "]+").matcher(list); items.find(); ) {
+      Matcher parts = ENDPOINT.matcher(items.group());
+      String item = "\"" + items.group() + "\" in " + source;
+      require(parts.matches(), item + " is not host:port; write for example 10.0.0.1:7601");
+      int port = Integer.parseInt(parts.group(3));
+      require(port >= 1 && port <= 65_535, item + " needs a port from 1 to 65535");
+      require(
+          hasTls || !"https".equalsIgnoreCase(parts.group(1)),
+          item + " needs caCert or RINGFENCE_CACERT");
+      host = Objects.toString(parts.group(2), host);
+      addresses.add(host + ":" + port);
+    }
+    require(!addresses.isEmpty(), "no member is named in " + source);
+    return addresses;
+  }
+
+  /** Returns the file that {@code ringfence login} wrote for one of these members, or null. */
+  private Path savedLogin(List<String> addresses) {
+    String config = environment.getOrDefault("XDG_CONFIG_HOME", "");
+    Path tokens = Path.of(config.isEmpty() ? home() + "/.config" : config, "ringfence", "tokens");
+    if (environment.isEmpty() || !Files.isDirectory(tokens)) {
+      return null;
+    }
+    for (String address : addresses) {
+      String host = address.substring(0, address.lastIndexOf(':'));
+      var spellings = new ArrayList<>(List.of(host, host.toLowerCase(Locale.ROOT)));
+      if (LOOPBACK.contains(spellings.get(1))) {
+        spellings.addAll(LOOPBACK);
+      }
+      for (String spelling : spellings) {
+        Path file = tokens.resolve(spelling + address.substring(host.length()));
+        if (Files.isRegularFile(file)) {
+          return file;
+        }
+      }
+    }
+    return null;
+  }
+}

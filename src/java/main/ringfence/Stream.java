@@ -1,0 +1,87 @@
+package ringfence;
+
+import io.grpc.ClientCall;
+import io.grpc.Metadata;
+import io.grpc.Status;
+import io.grpc.StatusRuntimeException;
+import java.util.ArrayDeque;
+import java.util.Queue;
+
+/** A streaming call that one thread reads. An unread stream delays only itself. */
+final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable {
+  final Route route;
+  private final Rpc<Q, A> rpc;
+  private final ClientCall<Q, A> call;
+  private final Queue<A> messages = new ArrayDeque<>();
+  private Ending arrival = new Ending();
+  private StatusRuntimeException failure;
+
+  /** Guards sending. The listener uses another lock, because gRPC calls it under its own. */
+  private final Object sending = new Object();
+
+  private boolean isClosed;
+
+  Stream(Route route, Rpc<Q, A> rpc) {
+    this.route = route;
+    this.rpc = rpc;
+    call = rpc.newCall(route.channel());
+    call.start(this, route.token().headers());
+    call.request(8);
+  }
+
+  void send(Q request) {
+    synchronized (sending) {
+      if (!isClosed) {
+        call.sendMessage(request);
+        if (rpc.method().getType().clientSendsOneMessage()) {
+          call.halfClose();
+        }
+      }
+    }
+  }
+
+  /** Returns the next message, or null at the limit. */
+  A read(Limit limit) throws InterruptedException {
+    while (true) {
+      A message;
+      var next = new Ending();
+      synchronized (this) {
+        message = messages.poll();
+        if (message == null && failure != null) {
+          throw failure;
+        }
+        arrival = next;
+      }
+      if (message != null) {
+        call.request(1);
+        route.accept(rpc.header().apply(message));
+        return message;
+      }
+      if (limit.isOver()) {
+        return null;
+      }
+      limit.and(next).sleep();
+    }
+  }
+
+  @Override
+  public synchronized void onMessage(A message) {
+    messages.add(message);
+    arrival.end("a message arrived");
+  }
+
+  @Override
+  public synchronized void onClose(Status status, Metadata trailers) {
+    failure =
+        status.isOk() ? Failure.retry("the stream ended") : status.asRuntimeException(trailers);
+    arrival.end("the stream ended");
+  }
+
+  @Override
+  public void close() {
+    synchronized (sending) {
+      isClosed = true;
+      call.cancel("the client stopped reading", null);
+    }
+  }
+}
