@@ -1,0 +1,105 @@
+"""Builds the libraries and the programs that test them, below target/clients."""
+
+import functools
+import os
+import threading
+import tomllib
+from collections.abc import Callable
+from pathlib import Path
+
+from members import output
+from workshop import Workshop, need
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[2]
+WORK = Path(os.environ["CLIENTS_DIRECTORY"])
+INSTALLING = threading.Lock()
+VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+# Short programs start sooner with these.
+QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dio.netty.jfr.enabled=false"]
+
+
+@functools.cache
+def go(program: str, *flags: str) -> list[str]:
+    need("go")
+    output("go", "build", *flags, "-o", WORK / f"go-{program}", f"./{program}", cwd=HERE / "go")
+    return [str(WORK / f"go-{program}")]
+
+
+def maven_class_path(profile: str) -> str:
+    pom = HERE / "java/pom.xml"
+    command = (
+        f"mvn -B -q -f '{pom}' -P{profile} -Dringfence.version={VERSION} dependency:build-classpath"
+    )
+    inputs = pom.read_text() + (ROOT / "src/java/pom.xml").read_text()
+    place = Workshop(WORK, ROOT / "proto").once(
+        profile, [f'{command} -Dmdep.outputFile="$PWD/path"'], inputs
+    )
+    return (place / "path").read_text()
+
+
+def javac(class_path: str, out: Path, *sources: Path) -> str:
+    quick = [f"-J{flag}" for flag in QUICK_JVM]
+    output(
+        "javac",
+        *quick,
+        "-encoding",
+        "UTF-8",
+        "-Xlint:all,-path",
+        "-Werror",
+        "-cp",
+        class_path,
+        "-d",
+        out,
+        *sources,
+    )
+    return f"{out}:{class_path}"
+
+
+@functools.cache
+def java_library() -> str:
+    """Installs the release's jar and POM as the manual says, and returns a class path with them."""
+    need("mvn", "javac")
+    output(ROOT / "scripts/release", "jar", "--out", WORK / "release")
+    name = f"ringfence-client-{VERSION}"
+    output(
+        "mvn",
+        "-B",
+        "-q",
+        "install:install-file",
+        f"-Dfile={name}.jar",
+        f"-DpomFile={name}.pom",
+        cwd=WORK / "release",
+    )
+    sources = [HERE / "java/Driver.java", HERE / "java/Candidate.java"]
+    return javac(maven_class_path("programs"), WORK / "classes", *sources)
+
+
+def java(main: str) -> list[str]:
+    unverified = ["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]
+    return ["java", *QUICK_JVM, *unverified, "-cp", java_library(), main]
+
+
+@functools.cache
+def install_packages() -> None:
+    need("npm")
+    output(ROOT / "scripts/packages", "install")
+
+
+def packages() -> Path:
+    with INSTALLING:
+        install_packages()
+    return WORK.parent / "packages"
+
+
+def python(script: str) -> list[str]:
+    return [str(packages() / "venv/bin/python"), str(HERE / script)]
+
+
+DRIVERS: dict[str, Callable[[], list[str]]] = {
+    "rust": lambda: [os.environ["RUST_DRIVER"]],
+    "python": lambda: python("driver.py"),
+    "node": lambda: ["node", str(packages() / "node/application/driver.mjs")],
+    "go": lambda: go("driver", "-race"),
+    "java": lambda: java("Driver"),
+}

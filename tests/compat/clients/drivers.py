@@ -1,0 +1,186 @@
+"""Runs one scenario's drivers. A driver is a small program around one client.
+
+It finds the cluster in the RINGFENCE_ variables, reads commands as JSON lines, and exits at the end
+of its input. Each command has `do` and `id`; each event has that `id`, `event` and `value`. Times
+are milliseconds. A result is "" for success, "timeout", "compacted", or any other error's text.
+
+| do | Fields | Events |
+|---|---|---|
+| lock | name, ttl, limit of the wait | acquired: the token; lost; ended: the result |
+| lead | name, ttl | The same, for each term. It ends at a `finish` without a loss |
+| watch | name, after | snapshot: the number of keys; change: [revision, keys]; ended |
+| check | | held: the client's local check |
+| put | name, value | written: the result of a fenced write |
+| finish | | The work under the lock returns. Until then it runs, even after a loss |
+| cancel | | The wait is abandoned |
+| close | | closed |
+| count | | threads: the threads or tasks that run beside the driver's loop |
+"""
+
+import json
+import queue
+import subprocess
+import threading
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from cluster import PATIENCE_S, Failed
+from members import Members, until
+
+# No lease of this length runs out, so only the client can remove such a claim.
+LONG_TTL = 1_800_000
+# Starting programs keep a processor busy, which would starve the leases of running scenarios.
+STARTING = threading.Semaphore(2)
+
+
+def same(what: str, found: object, wanted: object) -> None:
+    if found != wanted:
+        raise Failed(f"{what}: found {found!r}, wanted {wanted!r}")
+
+
+class Driver:
+    """A job's lock is named after the client and the job, so that all clients share one cluster."""
+
+    def __init__(
+        self, client: str, command: list[str], members: Members, variables: dict[str, str]
+    ) -> None:
+        self.client, self.members = client, members
+        self.tokens: dict[str, int] = {}
+        self.queues: dict[tuple[str, str], queue.Queue[Any]] = {}
+        self.log = (members.directory / f"{client}.log").open("a", buffering=1)
+        self.process = subprocess.Popen(
+            command,
+            env=members.environment | variables,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=self.log,
+            text=True,
+        )
+        self.reader = threading.Thread(target=self.read, daemon=True)
+        self.reader.start()
+
+    def read(self) -> None:
+        assert self.process.stdout
+        for line in self.process.stdout:
+            self.log.write(line)
+            event = json.loads(line)
+            self.events(event["id"], event["event"]).put(event["value"])
+
+    def stop(self, failures: dict[str, str]) -> None:
+        code = self.process.poll()
+        self.process.kill()
+        self.process.wait()
+        self.reader.join()
+        self.log.close()
+        if code is not None:
+            failures[self.client] = (
+                f"exited with {code}:\n{Path(self.log.name).read_text()[-3000:]}"
+            )
+
+    def name(self, job: str) -> str:
+        return f"{self.client}-{job}"
+
+    def events(self, job: str, event: str) -> queue.Queue[Any]:
+        return self.queues.setdefault((job, event), queue.Queue())
+
+    def send(self, do: str, job: str = "", **fields: object) -> None:
+        line = json.dumps({"do": do, "id": job, "name": self.name(job), "ttl": LONG_TTL, **fields})
+        self.log.write(line + "\n")
+        print(line, file=self.process.stdin, flush=True)
+
+    def expect(self, job: str, event: str) -> Any:
+        # The driver on etcd's client is meant to fail, so a short wait can do no harm.
+        for _ in range(5 if (self.client, event) == ("etcd", "lost") else PATIENCE_S):
+            is_over = not self.reader.is_alive() or not self.events(job, "ended").empty()
+            try:
+                return self.events(job, event).get(timeout=1)
+            except queue.Empty:
+                if is_over:
+                    break
+        raise Failed(
+            f"`{job}` never reported `{event}`; results: {list(self.events(job, 'ended').queue)}"
+        )
+
+    def expect_none(self, job: str, event: str) -> None:
+        same(f"the events `{event}` of `{job}`", list(self.events(job, event).queue), [])
+
+    def hold(self, *jobs: str, ttl: int = LONG_TTL) -> None:
+        """Takes locks. The job `lead` wins an election instead."""
+        for job in jobs:
+            self.send("lead" if job == "lead" else "lock", job, ttl=ttl)
+            self.tokens[job] = self.expect(job, "acquired")
+
+    def wait_behind_operator(self, job: str) -> None:
+        self.members.take(self.name(job))
+        self.send("lock", job)
+        self.tokens[job] = until(f"`{job}` waits", lambda: self.claims(job)[1:])[0]
+
+    def check(self, job: str) -> bool:
+        self.send("check", job)
+        return bool(self.expect(job, "held"))
+
+    def put(self, job: str, key: str, value: str = "") -> str:
+        self.send("put", job, name=key, value=value)
+        return str(self.expect(job, "written"))
+
+    def threads(self) -> int:
+        self.send("count")
+        return int(self.expect("", "threads"))
+
+    def claims(self, job: str) -> list[int]:
+        return self.members.queue(self.name(job))
+
+    def until_claims(self, job: str, count: int) -> None:
+        until(f"`{job}` has {count} claims", lambda: len(self.claims(job)) == count)
+
+    def still_holds(self, *jobs: str) -> None:
+        for job in jobs:
+            self.expect_none(job, "lost")
+            same(f"the owner of `{job}`", self.claims(job)[:1], [self.tokens[job]])
+            same(f"the check of `{job}`", self.check(job), True)
+
+    def loses(self, *jobs: str) -> None:
+        for job in jobs:
+            self.expect(job, "lost")
+            same(f"the check of the lost `{job}`", self.check(job), False)
+
+
+class Stage:
+    """One scenario's cluster and drivers. A client that fails leaves, and the others go on."""
+
+    def __init__(
+        self, directory: Path, commands: dict[str, list[str]], cleanups: ExitStack
+    ) -> None:
+        self.directory, self.commands, self.cleanups = directory, commands, cleanups
+        self.drivers: list[Driver] = []
+        self.failures: dict[str, str] = {}
+
+    def cluster(self, count: int = 1) -> Members:
+        return Members(self.directory, count, self.cleanups)
+
+    def connect(self, members: Members, **variables: str) -> None:
+        variables["RINGFENCE_ENDPOINTS"] = ",".join(members.proxy.addresses)
+        variables["GORACE"] = "halt_on_error=1"
+        with STARTING:
+            for client, command in self.commands.items():
+                self.drivers.append(Driver(client, command, members, variables))
+                self.cleanups.callback(self.drivers[-1].stop, self.failures)
+            self.each(Driver.threads)
+
+    def begin(self, count: int = 1) -> Members:
+        members = self.cluster(count)
+        members.start()
+        self.connect(members)
+        return members
+
+    def each(self, step: Callable[[Driver], object]) -> None:
+        """Runs a step for all clients at once. As a decorator, it runs the function at once too."""
+        with ThreadPoolExecutor(len(self.commands)) as pool:
+            outcomes = {driver: pool.submit(step, driver) for driver in self.drivers}
+        for driver, outcome in outcomes.items():
+            if error := outcome.exception():
+                self.failures[driver.client] = f"line {step.__code__.co_firstlineno}: {error!r}"
+                self.drivers.remove(driver)

@@ -1,0 +1,130 @@
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.google.gson.Gson;
+import com.google.gson.annotations.SerializedName;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.Semaphore;
+import ringfence.Change;
+import ringfence.Lock;
+import ringfence.Ringfence;
+import ringfence.RingfenceException;
+import ringfence.RingfenceException.Kind;
+
+/** The conformance suite's driver for the Java library. drivers.py describes its protocol. */
+final class Driver {
+  private static final Gson JSON = new Gson();
+
+  private record Command(
+      @SerializedName("do") String action,
+      String id,
+      String name,
+      String value,
+      long ttl,
+      Long limit,
+      Long after) {
+    void say(String event, Object result) {
+      System.out.println(JSON.toJson(Map.of("id", id, "event", event, "value", result)));
+    }
+
+    void report(String event, Callable<String> call) {
+      try {
+        say(event, call.call());
+      } catch (RingfenceException error) {
+        say(event, error.kind() == Kind.COMPACTED ? "compacted" : error.toString());
+      } catch (Exception error) {
+        say(event, error.toString());
+      }
+    }
+  }
+
+  private final Ringfence client;
+  private final Command job;
+  private final Thread thread;
+  private final Semaphore finish = new Semaphore(0);
+  private volatile Lock held;
+
+  private Driver(Ringfence client, Command job) {
+    this.client = client;
+    this.job = job;
+    thread =
+        new Thread(
+            () -> job.report("ended", job.action.equals("watch") ? this::watch : this::hold));
+  }
+
+  private String hold() throws InterruptedException {
+    var ttl = Duration.ofMillis(job.ttl);
+    if (job.action.equals("lead")) {
+      client.election(job.name).withTtl(ttl).lead("java", this::work);
+    } else if (job.limit == null) {
+      client.lock(job.name).withTtl(ttl).run(this::work);
+    } else if (client
+        .lock(job.name)
+        .withTtl(ttl)
+        .tryAcquire(Duration.ofMillis(job.limit))
+        .isEmpty()) {
+      return "timeout";
+    }
+    return "";
+  }
+
+  private void work(Lock lock) {
+    held = lock;
+    job.say("acquired", lock.token());
+    lock.onLost(loss -> job.say("lost", loss.getMessage()));
+    finish.acquireUninterruptibly();
+  }
+
+  private String put(Command command) throws InterruptedException {
+    held.kv().put(command.name, command.value);
+    return "";
+  }
+
+  private String watch() throws InterruptedException {
+    var watch = client.watch(job.name);
+    try (var changes =
+        (job.after == null ? watch.withSnapshot() : watch.afterRevision(job.after)).open()) {
+      for (Change change : changes) {
+        int keys = change.puts().size() + change.deletes().size();
+        if (change.snapshot()) {
+          job.say("snapshot", keys);
+        } else {
+          job.say("change", List.of(change.revision(), keys));
+        }
+      }
+    }
+    return "";
+  }
+
+  public static void main(String[] arguments) throws IOException, InterruptedException {
+    var client = Ringfence.builder().timeout(Duration.ofMinutes(3)).connect();
+    var jobs = new HashMap<String, Driver>();
+    var input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+    for (String line = input.readLine(); line != null; line = input.readLine()) {
+      Command command = JSON.fromJson(line, Command.class);
+      Driver target = jobs.get(command.id);
+      switch (command.action) {
+        case "check" -> command.say("held", target.held.isHeld());
+        case "put" -> command.report("written", () -> target.put(command));
+        case "finish" -> target.finish.release();
+        case "cancel" -> target.thread.interrupt();
+        case "count" -> command.say("threads", Thread.activeCount() - 1);
+        case "close" ->
+            CompletableFuture.runAsync(client::close, close -> new Thread(close).start())
+                .thenRun(() -> command.say("closed", ""));
+        default -> {
+          jobs.put(command.id, new Driver(client, command));
+          jobs.get(command.id).thread.start();
+        }
+      }
+    }
+    System.exit(0);
+  }
+}

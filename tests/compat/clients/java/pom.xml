@@ -1,0 +1,34 @@
+<!-- The class paths of the tests. They use the library as an application does: installed. -->
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>ringfence</groupId>
+  <artifactId>client-tests</artifactId>
+  <version>0</version>
+  <profiles>
+    <profile>
+      <id>programs</id>
+      <dependencies>
+        <dependency><groupId>ringfence</groupId><artifactId>ringfence-client</artifactId><version>${ringfence.version}</version></dependency>
+        <dependency><groupId>org.slf4j</groupId><artifactId>slf4j-simple</artifactId><version>2.0.17</version></dependency>
+        <dependency><groupId>org.postgresql</groupId><artifactId>postgresql</artifactId><version>42.7.15</version></dependency>
+        <dependency>
+          <groupId>com.mysql</groupId><artifactId>mysql-connector-j</artifactId><version>9.4.0</version>
+          <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
+        </dependency>
+        <dependency><groupId>org.junit.platform</groupId><artifactId>junit-platform-console-standalone</artifactId><version>1.14.4</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>jetcd</id>
+      <dependencies>
+        <dependency><groupId>io.etcd</groupId><artifactId>jetcd-core</artifactId><version>0.8.5</version></dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>linters</id>
+      <dependencies>
+        <dependency><groupId>com.puppycrawl.tools</groupId><artifactId>checkstyle</artifactId><version>12.3.1</version></dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+</project>

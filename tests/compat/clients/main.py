@@ -1,0 +1,162 @@
+"""Tests the client libraries. `scripts/languages --help` describes the commands."""
+
+import shutil
+import signal
+import statistics
+import sys
+import time
+import traceback
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from functools import partial
+
+import builds
+import election
+import libraries
+from cluster import Failed
+from drivers import Stage, same
+from members import output
+from scenarios import SCENARIOS
+from workshop import Unavailable, skip
+
+PARTS = ["lint", "unit", "manual", "suite", "control", "fence", "election"]
+RULES = [str(number) for number in range(1, 15)]
+# What etcd's client must be caught at.
+CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
+Tests = dict[str, Callable[[], object]]
+
+
+@contextmanager
+def staged(title: str, commands: dict[str, list[str]]) -> Iterator[Stage]:
+    directory = builds.WORK / "runs" / title
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    with ExitStack() as cleanups:
+        yield Stage(directory, commands, cleanups)
+
+
+def play(title: str, scenario: Callable[[Stage], None], commands: dict[str, list[str]]) -> None:
+    with staged(title, commands) as stage:
+        try:
+            scenario(stage)
+        except Failed as error:
+            stage.failures["all"] = str(error)
+    if stage.failures:
+        raise Failed("".join(f"\n  {client}: {why}" for client, why in stage.failures.items()))
+
+
+def control(title: str) -> None:
+    """On a busy machine, etcd's client may keep a rule by luck, so it has three runs to fail."""
+    for _ in range(3):
+        with staged(f"control-{title}", {"etcd": builds.go("versus")}) as stage:
+            SCENARIOS[title](stage)
+        if CONTROLS[title] in stage.failures.get("etcd", ""):
+            return
+    raise Failed(f"the scenario didn't catch etcd's client: {stage.failures}")
+
+
+def run_one(title: str, test: Callable[[], object]) -> str:
+    begun = time.monotonic()
+    try:
+        test()
+    except Unavailable as why:
+        skip(f"{title}: {why}")
+        return "skipped"
+    except Exception as why:
+        print(
+            f"FAILED: {title}: {why if isinstance(why, Failed) else traceback.format_exc()}",
+            flush=True,
+        )
+        return "failed"
+    print(f"ok: {title}, {time.monotonic() - begun:.0f} s", flush=True)
+    return "passed"
+
+
+def run(tests: Tests, at_once: int) -> dict[str, str]:
+    with ThreadPoolExecutor(at_once) as pool:
+        return dict(zip(tests, pool.map(run_one, tests, tests.values()), strict=True))
+
+
+def clients(names: list[str]) -> dict[str, str]:
+    known = [*PARTS, *builds.DRIVERS, *RULES]
+    if unknown := set(names) - set(known):
+        sys.exit(f"There is no {' or '.join(unknown)}. The names are: {' '.join(known)}")
+    rules = [name for name in RULES if name in names]
+    parts = [name for name in PARTS if name in names] + (["suite"] if rules else []) or PARTS
+    chosen = [name for name in builds.DRIVERS if name in names] or list(builds.DRIVERS)
+
+    # Compilers come first, because they would starve the leases of the scenarios.
+    results = run({f"build {name}": builds.DRIVERS[name] for name in chosen}, 3)
+    commands = {one: builds.DRIVERS[one]() for one in chosen if results[f"build {one}"] == "passed"}
+    ours: list[str] = [name for name in ("go", "java") if name in commands]
+    busy: Tests = {}
+    waiting: Tests = {}
+    candidates = [name for name in election.CLIENTS if name in commands]
+    if len(candidates) > 1 and "election" in parts:
+        compete = partial(election.compete, seconds=0, clients=candidates)
+        waiting["election"] = partial(play, "election", compete, {})
+    if ours and "fence" in parts:
+        busy["fence"] = partial(play, "fence", partial(election.fence, clients=ours), {})
+    for name in ours:
+        for part in [part for part in PARTS[:3] if part in parts]:
+            busy[f"{name}-{part}"] = partial(
+                play, f"{name}-{part}", getattr(libraries, f"{name}_{part}"), {}
+            )
+    for title, scenario in SCENARIOS.items():
+        if commands and "suite" in parts and title.split("-")[0] in (rules or RULES):
+            waiting[f"{title} ({', '.join(commands)})"] = partial(play, title, scenario, commands)
+        if "go" in commands and "control" in parts and title in CONTROLS:
+            busy["build etcd's driver"] = partial(builds.go, "versus")
+            waiting[f"etcd's client fails {title}"] = partial(control, title)
+    # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
+    alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
+    return results | run(busy, 3) | run(alone, 1) | run(waiting, 10)
+
+
+def bench(stage: Stage) -> None:
+    class_path = f"{builds.java_library()}:{builds.maven_class_path('jetcd')}"
+    class_path = builds.javac(class_path, stage.directory, builds.HERE / "java/Versus.java")
+    programs = {"Go": builds.go("versus"), "Java": ["java", "-cp", class_path, "Versus"]}
+    members = stage.cluster(3)
+    members.proxy.addresses = members.endpoints.split(",")  # Clients reach the members directly.
+    members.flags, members.disks = [], stage.directory
+    members.start()
+    print("Locks and releases per second: medians of 20 alternating rounds, after 20 to warm up")
+    for language, command in programs.items():
+        for threads in ("1", "16"):
+            lines = output(
+                *command, threads, "40", env=members.environment | members.operator
+            ).splitlines()
+            same("the rounds", len(lines), 40)
+            ours, theirs = (
+                statistics.median(float(line.split()[side]) for line in lines[20:])
+                for side in (0, 1)
+            )
+            print(
+                f"{language:4} {threads:>2} threads: ours {ours:5.0f}, etcd's {theirs:5.0f}",
+                flush=True,
+            )
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    builds.WORK.mkdir(parents=True, exist_ok=True)
+    match sys.argv[1:]:
+        case ["clients", *names]:
+            results = list(clients(names).values())
+        case ["election", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
+            seconds = int(rest[0]) if rest else 600
+            compete = partial(election.compete, seconds=seconds, clients=election.CLIENTS)
+            results = [run_one("election", partial(play, "long-election", compete, {}))]
+        case ["bench"]:
+            results = [run_one("bench", partial(play, "bench", bench, {}))]
+        case _:
+            sys.exit("Unknown arguments; see scripts/languages --help.")
+    print(", ".join(f"{results.count(kind)} {kind}" for kind in ("passed", "failed", "skipped")))
+    if "failed" in results:
+        sys.exit(f"The logs are in {builds.WORK / 'runs'}.")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,208 @@
+"""Real members behind a proxy, and an operator who reaches them directly."""
+
+import http.client
+import json
+import os
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, TypeVar
+
+from cluster import PATIENCE_S, Failed
+from proxy import Proxy
+
+T = TypeVar("T")
+
+
+def until(what: str, probe: Callable[[], T | None]) -> T:
+    """Waits for a true result."""
+    begun = time.monotonic()
+    while not (result := probe()):
+        if time.monotonic() - begun > PATIENCE_S:
+            raise Failed(f"waited in vain until {what}")
+        time.sleep(0.1)
+    return result
+
+
+def output(*command: str | Path, **options: Any) -> str:
+    done = subprocess.run(
+        command, capture_output=True, text=True, check=False, timeout=1800, **options
+    )
+    if done.returncode:
+        raise Failed(f"{' '.join(map(str, command))[:300]}:\n{(done.stdout + done.stderr)[-8000:]}")
+    return str(done.stdout)
+
+
+def reserve_port(cleanups: ExitStack) -> int:
+    """A server can listen on the port, but Linux gives it to nobody else, even between restarts."""
+    holder = cleanups.enter_context(socket.socket())
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind(("127.0.0.1", 0))
+    return int(holder.getsockname()[1])
+
+
+class Members:
+    """Members count from 0. They advertise the proxy's addresses, so no client can go around it."""
+
+    def __init__(self, directory: Path, count: int, cleanups: ExitStack) -> None:
+        self.directory, self.all = directory, range(count)
+        self.ports = [reserve_port(cleanups) for _ in self.all]
+        self.peers = [f"127.0.0.1:{reserve_port(cleanups)}" for _ in self.all]
+        self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
+        self.proxy, self.peer_addresses = Proxy(self.ports), self.peers
+        self.program = os.environ["RINGFENCED"]
+        # On a busy machine, slow syncs and short timeouts would cause elections without end.
+        self.flags = [
+            "--heartbeat-ms=400",
+            "--election-timeout-ms-min=1500",
+            "--election-timeout-ms-max=2000",
+        ]
+        has_memory = Path("/dev/shm").is_dir() and shutil.disk_usage("/dev/shm").free > 1 << 30
+        disks = tempfile.TemporaryDirectory(dir="/dev/shm" if has_memory else directory)
+        self.disks = Path(cleanups.enter_context(disks))
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        # The developer's own settings and logins must reach no program.
+        self.environment = {
+            name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE_")
+        }
+        self.environment["XDG_CONFIG_HOME"] = str(directory)
+        self.operator = {"RINGFENCE_ENDPOINTS": self.endpoints}
+        self.tls: ssl.SSLContext | None = None
+        self.headers: dict[str, str] = {}
+        cleanups.callback(self.proxy.close)
+        cleanups.callback(self.stop)
+
+    def data(self, member: int) -> Path:
+        return self.disks / f"data{member}"
+
+    def start(self, *members: int) -> None:
+        founders = ",".join(
+            f"{one + 1}={self.proxy.addresses[one]}/{self.peer_addresses[one]}" for one in self.all
+        )
+        for member in members or self.all:
+            flags = (
+                f"--cluster=suite --node-id={member + 1} --members={founders} --stop-with-stdin "
+                f"--client-listen=127.0.0.1:{self.ports[member]} --founding-wait-ms=0 "
+                f"--peer-listen={self.peers[member]} --disk-reserve-bytes=1048576"
+            )
+            command = [self.program, *flags.split(), f"--data-dir={self.data(member)}", *self.flags]
+            with (self.directory / f"member{member}.log").open("ab") as log:
+                self.processes[member] = subprocess.Popen(
+                    command, env=self.environment, stdin=subprocess.PIPE, stdout=log, stderr=log
+                )
+        until(
+            "the members serve",
+            lambda: all(self.request(one, "GET", "/readyz")[0] == 200 for one in self.processes),
+        )
+
+    def stop(self, *members: int, how: int = signal.SIGKILL) -> None:
+        for member in members or list(self.processes):
+            with self.processes.pop(member) as process:
+                process.send_signal(how)
+                process.wait()
+
+    def hang(self, member: int, seconds: float) -> None:
+        self.processes[member].send_signal(signal.SIGSTOP)
+        time.sleep(seconds)
+        self.processes[member].send_signal(signal.SIGCONT)
+
+    def request(self, member: int, method: str, path: str) -> tuple[int, bytes]:
+        address = f"127.0.0.1:{self.ports[member]}"
+        connection = http.client.HTTPConnection(address, timeout=PATIENCE_S)
+        if self.tls:
+            connection = http.client.HTTPSConnection(address, timeout=PATIENCE_S, context=self.tls)
+        try:
+            connection.request(method, path, headers={"Accept": "application/json", **self.headers})
+            answer = connection.getresponse()
+            return answer.status, answer.read()
+        except OSError as error:
+            return 503, str(error).encode()
+        finally:
+            connection.close()
+
+    def api(self, method: str, path: str) -> Any:
+        """Calls the HTTP API, and waits out an election."""
+
+        def attempt() -> tuple[int, bytes] | None:
+            status, body = self.request(next(iter(self.processes)), method, f"/v1/{path}")
+            return (status, body) if status < 500 else None
+
+        status, body = until(f"{path} has an answer", attempt)
+        if status >= 300:
+            raise Failed(f"{method} {path}: {status} {body.decode()}")
+        return json.loads(body or "null")
+
+    def cli(self, *words: str | Path, given: str = "") -> str:
+        command = [os.environ["RINGFENCE_CLI"], "--json", "--timeout=60s"]
+        return output(*command, *words, env=self.environment | self.operator, input=given)
+
+    def leader(self) -> int:
+        return int(until("a member leads", lambda: self.api("GET", "cluster")["leader"])) - 1
+
+    def queue(self, name: str) -> list[int]:
+        """Returns the tokens of a lock's owners and waiters."""
+        lock = self.api("GET", f"locks/{name}")
+        return [claim["token"] for claim in lock["owners"] + lock["waiters"]]
+
+    def take(self, name: str) -> None:
+        """Waits for a lock, and keeps it."""
+        session = self.api("POST", "sessions?ttl=1h")["session"]
+        self.api("POST", f"locks/{name}/acquire?session={session}")
+
+    def release(self, name: str) -> None:
+        """Releases a lock's owner by force."""
+        self.api("DELETE", f"locks/{name}?token={self.queue(name)[0]}")
+
+    def password(self, text: str) -> str:
+        (self.directory / "password").write_text(text)
+        return f"--password-file={self.directory}/password"
+
+    def login(self, user: str, password: str = "first password") -> Path:
+        token = self.directory / f"{user}.token"
+        self.cli("login", user, self.password(password), "--out", token)
+        return token
+
+    def add_user(self, user: str, rights: str) -> None:
+        self.cli("role", "put", user, *rights.split())
+        self.cli("user", "add", user, "--role", user, self.password("first password"))
+
+    def enforce_roles(self) -> None:
+        self.cli("access", "on", "--admin", "operator", self.password("first password"))
+        token = self.login("operator")
+        self.operator["RINGFENCE_CREDENTIALS"] = str(token)
+        self.headers["Authorization"] = f"Bearer {token.read_text().strip()}"
+
+    def certify(self, name: str) -> None:
+        """Writes NAME.pem and NAME.key, signed by `ca`. The key has OpenSSL's traditional form."""
+        request = f"req -x509 -key {name}.key -out {name}.pem -subj /CN={name} -days 2"
+        if name != "ca":
+            request += " -CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE"
+            request += " -addext subjectAltName=IP:127.0.0.1"
+        for command in (f"ecparam -genkey -name prime256v1 -noout -out {name}.key", request):
+            output("openssl", *command.split(), cwd=self.directory)
+
+    def identity(self, name: str) -> dict[str, str]:
+        files = {"CACERT": "ca.pem", "CERT": f"{name}.pem", "CERT_KEY": f"{name}.key"}
+        return {f"RINGFENCE_{kind}": str(self.directory / file) for kind, file in files.items()}
+
+    def require_certificates(self) -> None:
+        """Takes effect at the next start."""
+        for name in ("ca", "member"):
+            self.certify(name)
+        self.operator |= self.identity("member")
+        ca, cert, key = self.identity("member").values()
+        self.flags += [
+            f"--client-tls-ca={ca}",
+            f"--client-tls-cert={cert}",
+            f"--client-tls-key={key}",
+        ]
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.tls.load_verify_locations(ca)
+        self.tls.load_cert_chain(cert, key)

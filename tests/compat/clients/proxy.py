@@ -1,0 +1,121 @@
+"""The network between clients and members, with faults on demand."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Callable
+
+LOOP = asyncio.new_event_loop()
+threading.Thread(target=LOOP.run_forever, daemon=True).start()
+
+
+def on_loop(action: Callable[[], object]) -> None:
+    async def run() -> None:
+        action()
+
+    asyncio.run_coroutine_threadsafe(run(), LOOP).result()
+
+
+class Proxy:
+    """Forwards one port of the loopback address to each member."""
+
+    def __init__(self, ports: list[int]) -> None:
+        self.requests, self.answers, self.late = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        self.clients: set[asyncio.StreamWriter] = set()
+        # The loop keeps only weak references to tasks.
+        self.tasks: set[object] = set()
+        self.traps: dict[bytes, int] = {}
+        self.trapped = 0
+        self.servers = [
+            asyncio.run_coroutine_threadsafe(self.listen(port), LOOP).result() for port in ports
+        ]
+        self.addresses = [f"127.0.0.1:{one.sockets[0].getsockname()[1]}" for one in self.servers]
+        self.heal()
+
+    def hold_answers(self) -> None:
+        on_loop(self.answers.clear)
+
+    def pass_answers(self) -> None:
+        on_loop(self.answers.set)
+
+    def cut(self) -> None:
+        """Holds all bytes back, and closes nothing."""
+        on_loop(self.requests.clear)
+        self.hold_answers()
+
+    def heal(self) -> None:
+        on_loop(self.requests.set)
+        self.pass_answers()
+
+    def disconnect(self) -> None:
+        for client in list(self.clients):
+            on_loop(client.transport.abort)
+
+    def trap(self, text: str, skip: int = 0) -> None:
+        """Keeps a later request with this text back, and breaks its client's connection."""
+        on_loop(self.late.clear)
+        on_loop(lambda: self.traps.update({text.encode(): skip}))
+
+    def deliver_trapped(self) -> None:
+        on_loop(self.late.set)
+
+    def close(self) -> None:
+        for server in self.servers:
+            on_loop(server.close)
+        self.disconnect()
+        self.heal()
+        self.deliver_trapped()
+
+    def springs(self, data: bytes) -> bool:
+        for text in [text for text in self.traps if text in data]:
+            self.traps[text] -= 1
+            if self.traps[text] < 0:
+                self.trapped += 1
+                del self.traps[text]
+                return True
+        return False
+
+    async def listen(self, port: int) -> asyncio.Server:
+        async def serve(requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+            self.tasks.add(asyncio.current_task())
+            self.clients.add(client)
+            with contextlib.suppress(OSError), contextlib.closing(client):
+                answers, member = await asyncio.open_connection("127.0.0.1", port)
+                await asyncio.gather(
+                    self.forward(requests, member, client), self.answer(answers, client)
+                )
+            self.clients.discard(client)
+            self.tasks.discard(asyncio.current_task())
+
+        return await asyncio.start_server(serve, "127.0.0.1", 0)
+
+    async def forward(
+        self,
+        requests: asyncio.StreamReader,
+        member: asyncio.StreamWriter,
+        client: asyncio.StreamWriter,
+    ) -> None:
+        with contextlib.suppress(OSError):
+            while data := await requests.read(1 << 16):
+                await self.requests.wait()
+                if self.springs(data):
+                    client.transport.abort()
+                    await self.late.wait()
+                    member.write(data)
+                    # The member acts on the request before it learns that its caller has gone.
+                    await asyncio.sleep(1)
+                    self.trapped -= 1
+                    break
+                member.write(data)
+                await member.drain()
+        await self.requests.wait()
+        member.close()
+
+    async def answer(self, answers: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
+        with contextlib.suppress(OSError):
+            while data := await answers.read(1 << 16):
+                await self.answers.wait()
+                client.write(data)
+                await client.drain()
+        await self.answers.wait()
+        client.close()
