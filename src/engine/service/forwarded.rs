@@ -16,7 +16,7 @@ use crate::{
     account::AccountSlot,
     proposer::{Proposer, WriteError},
     reader::{ReadError, Reader},
-    withdrawals::disarm_unsafe_withdrawal,
+    withdrawals::disarm_unsafe_withdrawals,
 };
 
 /// Handles requests from the peer port by passing them to this member's proposer and reader.
@@ -59,7 +59,7 @@ impl Forwards for Forwarded {
         mut requests: Vec<Request>,
         traces: Vec<String>,
     ) -> Result<Vec<Result<Reply, Refusal>>, ProposeError> {
-        requests.iter_mut().for_each(disarm_unsafe_withdrawal);
+        disarm_unsafe_withdrawals(&mut requests);
         self.proposer.propose_forwarded(requests, &traces).await.map_err(|error| match error {
             WriteError::NoLeader | WriteError::Overloaded { .. } | WriteError::StateFull { .. } => {
                 ProposeError::NotLeader { leader: self.leader() }

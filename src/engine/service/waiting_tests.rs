@@ -19,7 +19,7 @@ use crate::{
     },
     proposer::fake::{Fake, FakeCluster, ME, OTHER, fake_cluster},
     reader::ReadError,
-    withdrawals::{disarm_unsafe_withdrawal, release_of},
+    withdrawals::{disarm_unsafe_withdrawals, release_of},
 };
 
 /// A timeout far longer than any step takes. A test that waits this long has failed.
@@ -283,13 +283,15 @@ async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
 }
 
 #[tokio::test]
-async fn the_leader_disarms_an_older_members_withdrawal_of_an_unnumbered_attempt() {
-    let (held, late) = (HeldLock::at_level(LEVEL_CALLS - 1).await, claim(1, ATTEMPT_DRAWN));
-    held.done(Command::Claim(late.clone())).await;
-    let mut withdrawal = release_of(&late);
-    disarm_unsafe_withdrawal(&mut withdrawal);
-    assert!(held.cluster.proposer.propose_one(withdrawal).await.unwrap().is_err());
-    assert_eq!(held.queue().owners.len(), 1);
+async fn the_leader_disarms_an_older_members_withdrawal_but_not_its_requeue() {
+    for late in [claim(1, 1), claim(1, ATTEMPT_DRAWN)] {
+        let held = HeldLock::at_level(LEVEL_CALLS - 1).await;
+        held.done(Command::Claim(late.clone())).await;
+        let mut requests = vec![release_of(&late), Command::Claim(late.clone()).into(), release_of(&late)];
+        disarm_unsafe_withdrawals(&mut requests);
+        let replies = held.cluster.proposer.propose(requests).await.unwrap();
+        assert!(matches!(replies[..], [Ok(_), Ok(_), Err(_)]), "{replies:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -117,15 +117,20 @@ pub fn are_safe_at(level: u32) -> bool {
     level >= LEVEL_CALLS
 }
 
-/// Makes an older member's withdrawal of an unnumbered attempt match no claim, because another call
-/// may have reported that claim. Numbered ones pass: older members requeue claims with them.
-pub fn disarm_unsafe_withdrawal(request: &mut Request) {
+/// Makes an older member's withdrawals match no claim, because another call may have reported that
+/// claim. A release that the same claim follows is a requeue, and passes.
+pub fn disarm_unsafe_withdrawals(mut requests: &mut [Request]) {
     #[cfg(madsim)]
     ringfence_probes::plant!(LastCallTakesClaim => return);
-    if let Command::Release { which: Which::Attempt { attempt: attempt @ ATTEMPT_DRAWN.., .. }, .. } =
-        &mut request.command
-    {
-        *attempt = rand::random::<u64>() | ATTEMPT_DRAWN;
+    while let [request, later @ ..] = requests {
+        if let Command::Release { name, session, which: Which::Attempt { suffix, attempt } } = &mut request.command {
+            let is_same =
+                |it: &Claim| (&it.name, it.session, &it.suffix, it.attempt) == (&*name, *session, &*suffix, *attempt);
+            if !later.iter().any(|next| matches!(&next.command, Command::Claim(claim) if is_same(claim))) {
+                *attempt = rand::random::<u64>() | ATTEMPT_DRAWN;
+            }
+        }
+        requests = later;
     }
 }
 
