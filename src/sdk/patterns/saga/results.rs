@@ -44,6 +44,12 @@ pub(super) fn with(data: &RawValue, step: &str, result: &RawValue) -> Data {
     all.encode()
 }
 
+pub(super) fn without(data: &RawValue, steps: &[String]) -> Data {
+    let mut all = Results::of(data);
+    all.results.retain(|step, _| !steps.contains(step));
+    all.encode()
+}
+
 pub(super) fn input_in(data: &RawValue) -> &RawValue {
     Results::of(data).input
 }

@@ -57,8 +57,8 @@ impl Worker {
         Ok(Self { shards, engine })
     }
 
-    /// Waits until the worker can't continue, because it lacks a permission or the cluster was
-    /// replaced. The caller should then stop the worker, so that other workers take over its runs.
+    /// Waits until the worker can't continue, because it lacks a permission.
+    /// The caller should then stop the worker, so that other workers take over its runs.
     /// An outage doesn't make this call return. Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut denied = self.engine.denied.subscribe();

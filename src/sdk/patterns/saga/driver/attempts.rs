@@ -174,7 +174,7 @@ pub(super) async fn attempt(engine: &Engine, step: &Step, record: &Record) -> An
     let (within, began) = (engine.settings.steps[index].within, Instant::now());
     let span = tracing::info_span!("step", saga, id, step = step.name(), undo, trace = record.trace);
     let call = async {
-        match engine.steps.call(index, step.clone(), &record.data) {
+        match engine.steps.call(index, step.clone(), &record.call_data()) {
             Some(Ok(attempt)) => Answer::Returned(attempt.await),
             Some(Err(why)) => Answer::Misfit(why.to_string()),
             None => Answer::Returned(Ok(None)),

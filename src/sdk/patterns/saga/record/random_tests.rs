@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 use ringfence_client::KeyValue;
 use serde_json::Value;
 
-use super::{Action, Answer, Ask, Event, Facts, Record, RunState};
+use super::{Action, Answer, Ask, Event, Facts, Record, RunState, Stuck};
 use crate::{
     saga::{
         definition::Saga,
@@ -44,8 +44,9 @@ struct Model<'a> {
     books: [Book; 4],
     /// The time that each step's calls and pauses have taken.
     service_ms: [u64; 4],
-    /// The steps that an operator has taken the responsibility for.
     skipped: [bool; 4],
+    /// The steps whose reversal an operator has taken the responsibility for.
+    waived: [bool; 4],
     /// Requests on their way, each with the record that the operator saw.
     requests: Vec<(Action, Record)>,
     was_cancelled: bool,
@@ -82,7 +83,7 @@ impl Model<'_> {
         }
         if step.is_undo() {
             let is_settled = self.books[at] != Book::Working || step.cancels_job();
-            self.require(self.skipped[at] || is_settled, "an undo never overtakes its call");
+            self.require(self.waived[at] || is_settled, "an undo never overtakes its call");
             let has_result = at != CHARGE || self.run.data.get().contains("charge");
             self.require(self.skipped[at] || has_result, "an undo gets its step's result");
             self.books[at] = Book::Reversed;
@@ -175,12 +176,15 @@ impl Model<'_> {
             return self.require(self.run.encode() == before.encode(), "a late request changes nothing");
         }
         self.skipped[before.at] |= action == Action::Skip;
+        let is_final = before.state == RunState::Undoing || before.stuck == Some(Stuck::Crashes);
+        self.waived[before.at] |= action == Action::Skip && is_final;
         self.was_cancelled |= action == Action::Undo;
     }
 
     fn check_books(&self) {
         self.require(self.run.state.has_ended(), "every run ends");
-        for at in [0, CHARGE, SHIP].into_iter().filter(|at| !self.skipped[*at]) {
+        let exempt = if self.run.state == RunState::Done { self.skipped } else { self.waived };
+        for at in [0, CHARGE, SHIP].into_iter().filter(|at| !exempt[*at]) {
             self.require(self.books[at] != Book::Working, "an ended run has no unknown outcome");
             self.require((self.books[at] == Book::Done) == (self.run.state == RunState::Done), "the books balance");
         }
@@ -198,7 +202,7 @@ fn the_books_balance_after_any_sequence_of_events() {
         .last("ship", async |_, _, data| Ok(data));
     let mut events = BTreeSet::new();
     for seed in 0..2000 {
-        let (run, service_ms, skipped, requests) = Default::default();
+        let (run, service_ms, skipped, waived, requests) = Default::default();
         let (settings, books) = (&saga.settings, [Book::Empty; 4]);
         let mut model = Model {
             settings,
@@ -209,6 +213,7 @@ fn the_books_balance_after_any_sequence_of_events() {
             books,
             service_ms,
             skipped,
+            waived,
             requests,
             was_cancelled: false,
         };

@@ -1,6 +1,6 @@
 //! The records of an open and of an ended run: their fields, their encoding and their size.
 
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
 use ringfence_client::{DeleteOptions, KeyValue, Op, Token, Txn};
 use serde::{Deserialize, Serialize};
@@ -98,6 +98,9 @@ pub(in crate::saga) struct Record {
     /// What the current step's ended attempts may have done.
     #[serde(default, skip_serializing_if = "is_default")]
     pub effect: Effect,
+    /// One bit for each step that an operator skipped while its service may have been working.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unsure: u64,
     /// The run is being undone, but must first learn the outcome of its current step.
     #[serde(default, skip_serializing_if = "is_default")]
     pub awaits: bool,
@@ -231,6 +234,25 @@ impl Record {
     /// Whether the run's next call is an undo.
     pub fn is_at_undo(&self) -> bool {
         self.state == RunState::Undoing && !self.awaits
+    }
+
+    /// The current step's bit in `unsure`.
+    pub(super) fn step_bit(&self) -> u64 {
+        1 << (self.at % u64::BITS as usize)
+    }
+
+    /// Whether the undos have come back to a skipped step, and wait for its outcome.
+    pub(super) fn awaits_skipped(&self) -> bool {
+        self.awaits && self.unsure & self.step_bit() != 0
+    }
+
+    /// The data for the next call. A skipped step is repeated without the later results, because a
+    /// service may refuse a known key with another body.
+    pub fn call_data(&self) -> Cow<'_, RawValue> {
+        if self.has_results && self.awaits_skipped() {
+            return Cow::Owned(results::without(&self.data, &self.steps[self.at..]));
+        }
+        Cow::Borrowed(&self.data)
     }
 
     /// The accepted work that the next call polls.

@@ -54,6 +54,8 @@ fn the_fullest_record_is_as_large_as_the_first() {
     record.refused.as_mut().unwrap().step = "x".repeat(STEP_NAME_BYTES_MAX);
     let record = Record { calling: true, awaits: true, effect: Effect::Unknown, lent: Some(1 << 50), ..record };
     assert_eq!(record.fitted().encode().len(), first);
+    let record = Record { unsure: u64::MAX, resumed: 999, crashes: 3, ..record };
+    assert_eq!(record.fitted().encode().len(), first);
 }
 
 #[test]

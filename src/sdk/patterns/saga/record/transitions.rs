@@ -2,6 +2,7 @@
 //!
 //! A run that must be undone first *awaits* the outcome of its current step: it lets the call end,
 //! polls the job, or repeats an unanswered call with the same key. Only then do the undos begin.
+//! They wait in the same way at each step that was skipped with an unknown outcome.
 
 use std::time::Duration;
 
@@ -315,6 +316,10 @@ impl<'a> Transition<'a> {
         if !self.run.awaits || self.run.calling || self.run.job().is_some() {
             return;
         }
+        if self.run.awaits_skipped() && self.undo() == Some(Undo::None) {
+            // A repeat could cause the very effect that the operator skipped, and it would stay.
+            return self.begin_undo(Effect::Possible);
+        }
         if let (effect @ Effect::None, _) | (effect @ Effect::Possible, Some(Undo::None | Undo::ByKey)) =
             (self.run.effect, self.undo())
         {
@@ -335,7 +340,11 @@ impl<'a> Transition<'a> {
         let run = &mut self.run;
         match run.state {
             RunState::Undoing if run.at == 0 => run.state = RunState::Undone,
-            RunState::Undoing => (run.at, run.effect) = (run.at - 1, Effect::Possible),
+            RunState::Undoing => {
+                run.at -= 1;
+                run.awaits = run.unsure & run.step_bit() != 0;
+                run.effect = if run.awaits { Effect::Unknown } else { Effect::Possible };
+            }
             _ if run.at + 1 == run.steps.len() => run.state = RunState::Done,
             _ => (run.at, run.effect) = (run.at + 1, Effect::None),
         }
@@ -407,10 +416,7 @@ impl<'a> Transition<'a> {
                 self.turn_back("cancelled", reason.or(error.as_deref()).unwrap_or(cancelled));
                 self.run.state = RunState::Undone;
             }
-            Action::Skip => {
-                self.note(SKIPPED, reason);
-                if self.run.awaits { self.begin_undo(Effect::None) } else { self.advance() }
-            }
+            Action::Skip => self.skip(reason),
             Action::Undo if self.run.state == RunState::Running => {
                 self.turn_back("cancelled", cancelled);
                 if stuck == Some(Stuck::Crashes) {
@@ -419,6 +425,20 @@ impl<'a> Transition<'a> {
             }
             Action::Retry | Action::Undo => self.retry(reason),
         }
+    }
+
+    fn skip(&mut self, reason: Option<&str>) {
+        self.note(SKIPPED, reason);
+        let run = &mut self.run;
+        if run.awaits {
+            return self.begin_undo(Effect::None);
+        }
+        // A step that kills its workers must not be repeated.
+        let may_repeat = run.state == RunState::Running && run.stuck != Some(Stuck::Crashes);
+        if may_repeat && (run.effect == Effect::Unknown || run.job().is_some()) {
+            run.unsure |= run.step_bit();
+        }
+        self.advance();
     }
 
     fn retry(&mut self, reason: Option<&str>) {
