@@ -207,3 +207,47 @@ async fn a_variable_reaches_no_record_and_no_log_even_if_the_service_repeats_it(
         assert!(text.contains("Cannot GET /${AT}/job") && !text.contains("s3cret"), "{text}");
     }
 }
+
+#[tokio::test]
+async fn a_variable_in_a_result_reaches_later_calls_but_no_record() {
+    let (shop, service) = open(&format!("{{ {CHARGE} }}, {{ name = 'paid', wait = 'signal' }}")).await;
+    service.answer("/t0p-s3cret/charge", "200 OK", r#"{"id":"t0p-s3cret.17"}"#);
+    let work = |key: &str| shop.worker(&format!("http://{}/{key}", service.address), "5m").spawn().unwrap();
+    let mut worker = work("t0p-s3cret");
+    for id in ["same", "rotated"] {
+        shop.saga("start", id).await;
+        shop.shows(id, "step", "paid").await;
+    }
+    shop.saga("undo", "same").await;
+    shop.ends("same", "undone").await;
+    assert_eq!(service.paths("same")[1], "/t0p-s3cret/refund/t0p-s3cret.17");
+    terminate(&worker);
+    within("the worker to end", worker.wait()).await.unwrap();
+
+    shop.saga("undo", "rotated").await;
+    let _worker = work("n3w-s3cret");
+    shop.shows("rotated", "error", "an earlier value of ${AT}").await;
+    assert_eq!(service.paths("rotated").len(), 1);
+    let stored = shop.cli.text(&words("--json kv list shop/order~saga/")).await;
+    assert!(stored.contains("${AT#") && !stored.contains("s3cret"), "{stored}");
+}
+
+#[tokio::test]
+async fn the_undo_of_a_skipped_call_waits_for_its_outcome() {
+    let others = "{ name = 'mail', run = '${AT}/mail' }, { name = 'pack', run = '${AT}/pack' }";
+    let (shop, service) = open(&format!("{{ {CHARGE} }}, {others}, {{ name = 'paid', wait = 'signal' }}")).await;
+    let _worker = work(&shop, &service);
+    service.answer("/charge", HELD, "");
+    service.answer("/mail", SILENCE, "");
+    for path in ["/charge", "/mail"] {
+        start_into(&shop, &service, "1", path).await;
+        shop.saga("skip", "1").await;
+    }
+    shop.shows("1", "step", "paid").await;
+    assert_eq!(shop.saga("undo", "1").await["applied"], true);
+    assert_eq!(shop.shows("1", "step", "charge").await["awaits_outcome"], true);
+    service.answer("/charge", "200 OK", RECEIPT);
+    shop.ends("1", "undone").await;
+    assert_eq!(service.paths("1"), ["/charge", "/mail", "/pack", "/charge", "/refund/17"]);
+    assert_eq!(service.calls("1")[3].body, service.calls("1")[0].body);
+}

@@ -11,7 +11,7 @@ use ringfence_patterns::{Breaker, CallError, Error, Service, Step, StepError, Up
 
 use super::answer::{self, Progress, Setback};
 use super::definition::{Call, Definition, Format};
-use super::secrets::Secrets;
+use super::secrets::{Secrets, seals};
 use super::target::{Origin, resolve};
 use super::template::{Data, Values, find};
 use crate::outgoing::{HttpClient, HttpError, full, uri};
@@ -105,7 +105,7 @@ impl Caller {
         let poll = Some(path).filter(|path| !path.is_empty());
         let mut exchange = Exchange { call, step, poll, instance, is_sent: false, status: None, pause: None };
         let error = match self.send(&mut exchange, data).await {
-            Ok(Progress::Done(result)) => return Ok(result),
+            Ok(Progress::Done(result)) => return Ok(result.map(|result| self.secrets.seal(result, step.id()))),
             // Without a path to poll, the next attempt repeats the request.
             Ok(Progress::Pending(next)) => {
                 let path = next.map_or_else(|| path.to_owned(), |next| self.secrets.mask(&next));
@@ -131,7 +131,10 @@ impl Caller {
                 let path = self.secrets.unmask(path);
                 (path.ok_or_else(|| not_called("it has a variable that the file no longer uses"))?, None)
             }
-            None => fill_in(exchange.call, exchange.step, data).map_err(not_called)?,
+            None => {
+                let unsealed = self.secrets.unseal(data, exchange.step.id());
+                fill_in(exchange.call, exchange.step, unsealed.as_ref().unwrap_or(data)).map_err(not_called)?
+            }
         };
         let name = match &exchange.call.target.origin {
             Origin::Url(origin) => return self.send_to(origin, &path, body, exchange).await,
@@ -251,7 +254,14 @@ fn fill_in(call: &Call, step: &Step, data: &Data) -> Result<(String, Option<Stri
         }
         None => Some(data.get().to_owned()),
     };
-    Ok((call.target.path(&values)?, body))
+    let path = call.target.path(&values)?;
+    // The default body has all results, needed or not. A rotated key must not stop such calls.
+    let named = body.as_deref().filter(|_| call.body.is_some()).unwrap_or_default();
+    let results = find(data, &["results"]).map_or("", |results| results.get());
+    if let Some((name, _)) = seals(results).find(|(_, check)| path.contains(check) || named.contains(check)) {
+        return Err(format!("it needs a result with an earlier value of ${{{name}}}; start a worker with that value"));
+    }
+    Ok((path, body))
 }
 
 fn not_called(why: impl std::fmt::Display) -> Setback {

@@ -7,7 +7,7 @@ use http::{HeaderMap, Method};
 use ringfence_patterns::OnTimeout;
 
 use super::secrets::Secrets;
-use super::target::Target;
+use super::target::{Origin, Target};
 use super::template::Json;
 
 /// A checked definition of a saga whose steps are HTTP calls.
@@ -90,6 +90,12 @@ impl Definition {
     /// The likely mistakes that don't make the file invalid, each with its line.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// The addresses and names of the services.
+    pub(super) fn origins(&self) -> Vec<&str> {
+        let origins = self.calls().map(|call| &call.target.origin);
+        origins.map(|(Origin::Url(origin) | Origin::Service(origin))| origin.as_str()).collect()
     }
 
     pub(super) fn calls(&self) -> impl Iterator<Item = &Arc<Call>> {

@@ -90,7 +90,6 @@ impl Definition {
         let variable =
             |name: &str| variable(name).inspect(|value| _ = used.borrow_mut().insert(name.to_owned(), value.clone()));
         let checked = file.and_then(|file| Ok((file.check(&variable)?, file)));
-        let secrets = Secrets::new(&used.borrow());
         let describe = |Mistake { at, why }| {
             let index = text.get(..at.start).unwrap_or_default().matches('\n').count();
             let pasted = text.lines().nth(index).and_then(ringfence_input::pasted);
@@ -99,6 +98,7 @@ impl Definition {
         };
         let (definition, file) = checked.map_err(|mistake| Error::Invalid { message: describe(mistake) })?;
         let steps = file.step.get_ref().iter().filter(|_| definition.format == Format::One);
+        let secrets = Secrets::new(&used.borrow(), &definition.origins());
         Ok(Self { warnings: steps.flat_map(FileStep::unfilled_fields).map(describe).collect(), secrets, ..definition })
     }
 }

@@ -176,7 +176,7 @@ fn joined(parts: impl Iterator<Item = Result<Option<String>, String>>, separator
     Ok(parts.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()?.join(separator))
 }
 
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     Value::from(text).to_string()
 }
 
