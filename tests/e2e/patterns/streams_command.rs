@@ -134,4 +134,9 @@ async fn a_consumer_keeps_to_its_stream_and_operators_see_move_and_remove_it() {
     assert_eq!(one("trim shop orders --through 9").await, json!({"deleted": 1, "held": 0}));
     let listed = cli.objects(&words("stream list shop")).await;
     assert_eq!((listed.len(), &listed[0]), (2, &json!({"stream": "orders", "first": 3, "last": 3, "events": 1})));
+    for (to, warns) in [(format!("--after {first}").as_str(), true), ("--to-start", true), ("--to-end", false)] {
+        let reset = format!("stream reset shop audit {to}");
+        let said = cli.command(&words(&reset)).stderr(std::process::Stdio::piped()).output().await.unwrap();
+        assert_eq!(String::from_utf8_lossy(&said.stderr).contains("begins at version 3"), warns, "{said:?}");
+    }
 }

@@ -28,6 +28,23 @@ impl Streams {
         Ok(streams)
     }
 
+    /// Lists the streams from which retention may have deleted events at or after a position, each
+    /// with its first remaining version. The store doesn't keep the positions of deleted events, so
+    /// they may all have been earlier. Reads the keys of all events.
+    pub async fn trimmed_since(&self, position: Position) -> Result<BTreeMap<String, u64>> {
+        check_name(&self.keys().name)?;
+        let mut firsts = BTreeMap::new();
+        let add = |kv: &KeyValue| {
+            if let Ok((stream, version)) = self.keys().parse(&kv.key) {
+                let is_cut = version > 1 && kv.create_revision >= position.revision;
+                firsts.entry(stream.to_owned()).or_insert(is_cut.then_some(version));
+            }
+            Ok(())
+        };
+        self.scan(&self.keys().events(), GetOptions::keys_only, add).await?;
+        Ok(firsts.into_iter().filter_map(|(stream, first)| Some((stream, first?))).collect())
+    }
+
     /// Trims every stream to its last `keep` events, as far as [`Streams::trim`] allows. Returns
     /// the number of deleted events.
     pub async fn retain(&self, keep: u64) -> Result<u64> {

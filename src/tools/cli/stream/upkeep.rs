@@ -92,8 +92,8 @@ pub async fn reset(context: &Context, args: ResetArgs) -> Result<(), Failure> {
         streams.remove_consumer(consumer).await?;
         return context.output.either(|| object, || format!("removed the consumer {consumer}"));
     }
-    let lag = async || streams.lag().await.map(|all| all.get(consumer).map(|lag| lag.events));
-    let before = lag().await?;
+    let lag = async || streams.lag().await.map(|mut all| all.remove(consumer));
+    let before = lag().await?.map(|lag| lag.events);
     // A mistyped name would hold up retention for ever.
     if before.is_none() && !args.create {
         return Err(unknown(consumer).next("check the name with `ringfence stream lag`, or add --create"));
@@ -104,7 +104,17 @@ pub async fn reset(context: &Context, args: ResetArgs) -> Result<(), Failure> {
         None => Position::default(),
     };
     streams.reset_consumer(consumer, to).await?;
-    let now = lag().await?.unwrap_or_default();
+    let Lag { events: now, stream: only, .. } = lag().await?.unwrap_or_default();
+    let mut trimmed = streams.trimmed_since(to).await?;
+    trimmed.retain(|stream, _| only.as_ref().is_none_or(|only| only == stream));
+    if let Some((stream, first)) = trimmed.first_key_value() {
+        let verb = if args.after.is_some() { "may miss" } else { "will miss" };
+        let others = if trimmed.len() > 1 { format!(" (1 of {} such streams)", trimmed.len()) } else { String::new() };
+        context.output.warn(&format!(
+            "{consumer} {verb} deleted events: the stream {stream:?} was trimmed, and begins at version {first}{others}"
+        ));
+    }
+    let object = object.field("trimmed_streams", trimmed.len());
     let instead = before.map(|before| format!(", instead of {before}")).unwrap_or_default();
     let line = || format!("{consumer} has {} to handle{instead}", events(now));
     context.output.either(|| object.field("lag", now).field("lag_before", before), line)
