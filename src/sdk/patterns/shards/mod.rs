@@ -174,8 +174,7 @@ impl ShardWorker {
     }
 
     /// Waits until this process gives up, because of an invalid name, a conflicting number of
-    /// shares, a missing permission, or a replaced cluster. The process never gives up during an
-    /// outage. Cancel safe.
+    /// shares or a missing permission. The process never gives up during an outage. Cancel safe.
     pub async fn failed(&self) -> Error {
         let mut status = self.status.clone();
         while status.changed().await.is_ok() {}
