@@ -2,6 +2,8 @@
 
 use std::{io, path::Path, path::PathBuf, time::Duration};
 
+use crate::invocation::command_name;
+
 /// Why an operation on the cluster or one of its nodes failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
@@ -64,7 +66,7 @@ pub enum ClusterError {
         message: String,
     },
     /// The existing cluster has a different number of nodes than was requested.
-    #[error("{} holds a cluster of {present} nodes, not of {asked}: run `scripts/cluster wipe` first, or leave --nodes out", directory.display())]
+    #[error("{} holds a cluster of {present} nodes, not of {asked}: run `{tool} wipe` first, or leave --nodes out", directory.display(), tool = command_name())]
     OtherSize {
         /// The cluster's directory.
         directory: PathBuf,
@@ -74,7 +76,7 @@ pub enum ClusterError {
         asked: usize,
     },
     /// The cluster in the directory was made without TLS.
-    #[error("{} holds a cluster without TLS: run `scripts/cluster wipe` first, or leave --tls out", directory.display())]
+    #[error("{} holds a cluster without TLS: run `{tool} wipe` first, or leave --tls out", directory.display(), tool = command_name())]
     WithoutTls {
         /// The cluster's directory.
         directory: PathBuf,
@@ -91,7 +93,7 @@ pub enum ClusterError {
     },
     /// The existing cluster was created with addresses that differ from the addresses now in its
     /// configuration files.
-    #[error("{} holds a cluster on {founded}, and {} says {written}: members keep the addresses that the cluster was created with, so run `scripts/cluster wipe` first, or restore those addresses", directory.display(), configuration.display())]
+    #[error("{} holds a cluster on {founded}, and {} says {written}: members keep the addresses that the cluster was created with, so run `{tool} wipe` first, or restore those addresses", directory.display(), configuration.display(), tool = command_name())]
     OtherPorts {
         /// The cluster's directory.
         directory: PathBuf,
@@ -126,8 +128,9 @@ pub enum ClusterError {
     },
     /// A node is unhealthy, so restarting another node could lose the quorum.
     #[error(
-        "nothing was restarted, since not all nodes are healthy: {why}; see `scripts/cluster status`, and run \
-         `scripts/cluster up` to start stopped nodes"
+        "nothing was restarted, since not all nodes are healthy: {why}; see `{tool} status`, and run \
+         `{tool} up` to start stopped nodes",
+        tool = command_name()
     )]
     NotWhole {
         /// The node and its problem.

@@ -44,11 +44,13 @@ pub mod times;
 
 mod ask;
 mod error;
+mod invocation;
 #[cfg(test)]
 mod tests;
 
 pub use builder::{Builder, Ports};
 pub use cluster::{Cluster, READY_LIMIT};
 pub use error::ClusterError;
+pub use invocation::command_name;
 pub use node::{Node, STOP_LIMIT};
 pub use process::{Condition, Process};

@@ -249,7 +249,7 @@ impl Place {
             }
             if ![&data, &node_directory(Path::new(DIRECTORY), id).join("data")].contains(&&settings.data_dir) {
                 let given = settings.data_dir.display();
-                return wrong(format!("data_dir is {given}; `scripts/cluster` has all data in {}", data.display()));
+                return wrong(format!("data_dir is {given}; the local cluster has all data in {}", data.display()));
             }
             settings.data_dir = data;
             written.push(settings);

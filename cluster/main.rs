@@ -1,4 +1,4 @@
-//! `ringfence-cluster`, which `scripts/cluster` calls once everything is built.
+//! `ringfence-cluster`, which the packages install and `scripts/cluster` calls.
 
 use std::{
     fs::File,
@@ -14,19 +14,20 @@ use clap::{Parser, Subcommand};
 use ringfence_cluster::{
     Cluster, ClusterError, Condition, Node, Ports,
     certs::{self, Authority, LOCAL_NAMES, Validity},
+    command_name,
     local::{DIRECTORY, Place},
     roll::{Step, roll},
 };
 
 /// Starts, kills, pauses and restarts the nodes of a cluster on this machine.
 #[derive(Parser)]
-#[command(name = "scripts/cluster", version, arg_required_else_help = true)]
+#[command(name = command_name(), bin_name = command_name(), version, arg_required_else_help = true)]
 struct Arguments {
     /// The directory for data, logs and pid files.
     #[arg(long, default_value = DIRECTORY, global = true)]
     directory: PathBuf,
     /// The directory with node1.toml and so on, which give a new cluster its ports and settings
-    /// [default: cluster/local].
+    /// [default: cluster/local, if it exists].
     #[arg(long, global = true)]
     configuration: Option<PathBuf>,
     #[command(subcommand)]
@@ -235,7 +236,7 @@ fn for_shell(word: &str) -> String {
 /// Prints one line for each node.
 async fn show(cluster: &Cluster, json: bool) {
     if cluster.nodes().is_empty() {
-        eprintln!("There are no nodes in {}; `scripts/cluster up` starts three.", cluster.directory().display());
+        eprintln!("There are no nodes in {}; `{} up` starts three.", cluster.directory().display(), command_name());
     }
     for node in cluster.nodes() {
         let condition = match node.condition() {

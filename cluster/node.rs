@@ -15,6 +15,7 @@ use rustix::process::Signal;
 
 use crate::{
     error::ClusterError,
+    invocation::command_name,
     process::{Condition, Process},
     settings::{
         CLIENT_TLS_CERT, HTTP_LISTEN, MemberSettings, NodeSettings, REDIS_LISTEN, REDIS_TLS_LISTEN, ZOOKEEPER_LISTEN,
@@ -333,7 +334,7 @@ impl Node {
             return Err(ClusterError::TimedOut {
                 what: format!("end of node {} (process {})", self.id(), process.pid()),
                 waited: limit,
-                last: format!("it still runs; `scripts/cluster kill {}` ends it by force", self.id()),
+                last: format!("it still runs; `{} kill {}` ends it by force", command_name(), self.id()),
             });
         }
         // Reap the child, or it stays a zombie.

@@ -29,14 +29,14 @@ inspect_programs() {
     local program expected=X86-64
     [[ $machine == x86_64 ]] || expected=AArch64
     command -v readelf >/dev/null || { say "Packaging needs readelf, from binutils." && return 1; }
-    for program in "$programs"/{ringfenced,ringfence}; do
+    for program in "$programs"/ringfence{d,,-cluster}; do
         [[ -f $program ]] || { say "There is no program $program." && return 1; }
         LC_ALL=C readelf -h "$program" | grep "Machine:.*$expected" >/dev/null ||
             { say "$program isn't a program for $machine. Name its architecture with --arch." && return 1; }
     done
     glibc=$({
         echo "$glibc_min"
-        readelf -V "$programs"/{ringfenced,ringfence} | grep -oP '(?<=GLIBC_)\d+\.\d+'
+        readelf -V "$programs"/ringfence{d,,-cluster} | grep -oP '(?<=GLIBC_)\d+\.\d+'
     } | sort -V | tail -1)
     [[ $glibc != "$glibc_min" ]] || return 0
     say "These programs need glibc $glibc, not $glibc_min."
@@ -65,7 +65,7 @@ describe_programs() {
 step_tree() {
     run_step programs && inspect_programs && fresh tree || return
     tree=$stage licences=$stage/share/doc/ringfence/licences
-    install -Dt "$tree/bin" "$programs"/{ringfenced,ringfence} || return
+    install -Dt "$tree/bin" "$programs"/ringfence{d,,-cluster} || return
     # Debug programs have symbols, which double their size.
     [[ $machine != "$(uname -m)" ]] || strip "$tree"/bin/* || return
     describe_programs &&

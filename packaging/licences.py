@@ -27,7 +27,7 @@ def output(*command: str) -> str:
 
 
 def dependencies(target: str, edges: str) -> set[tuple[str, str]]:
-    programs = ("-p", "ringfenced", "-p", "ringfence")
+    programs = ("-p", "ringfenced", "-p", "ringfence", "-p", "ringfence-cluster")
     tree = output(
         "cargo", "tree", "--locked", *programs, "--target", target, "--prefix=none", "-e", edges
     )

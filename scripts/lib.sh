@@ -54,6 +54,17 @@ build_programs() {
     nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
+# Prints the directory of the programs on PATH, or fails if one of the three is missing.
+installed_programs() {
+    local server program
+    server=$(type -P ringfenced) || { say "ringfenced isn't on PATH; see docs/install.md." && return 1; }
+    server=$(realpath -- "$server")
+    for program in ringfence ringfence-cluster; do
+        [[ -x ${server%/*}/$program ]] || { say "$program isn't beside $server; see docs/install.md." && return 1; }
+    done
+    echo "${server%/*}"
+}
+
 # cargo, with the sources compiled for the simulated world. Only with `tokio_unstable` can a seed
 # decide tokio's random choices.
 cargo_simulated() {

@@ -148,3 +148,14 @@ class Case(unittest.TestCase):
         lock = ("lock", "run", "first", "--ttl", "2m", "--", "printenv", "RINGFENCE_TOKEN")
         self.assertRegex(run(*client, "--endpoints", address, "--timeout=2m", *lock), r"^\d+\n$")
         self.assertEqual(process.stop(signal.SIGTERM), 0)
+
+    def three_members(self, programs: Path) -> None:
+        """Starts a local cluster with installed programs, kills a member and restarts it."""
+        tool = programs / "ringfence-cluster"
+        place = {"cwd": self.directory, "env": {"PATH": "/usr/bin:/bin"}}
+        self.addCleanup(run, tool, "wipe", **place)
+        run(tool, "up", "--free-ports", **place)
+        for command, running in (("kill", 2), ("restart", 3)):
+            run(tool, command, "1", **place)
+            self.assertEqual(run(tool, "status", **place).count("running"), running)
+        self.assertIn("`ringfence-cluster wipe`", refusal(tool, "up", "--nodes=5", **place))

@@ -81,7 +81,10 @@ class Archive(Case):
         # The second run is an upgrade.
         for _ in range(2):
             run(self.install, self.prefix)
-        self.assertEqual(set(os.listdir(self.directory / "programs")), {"ringfence", "ringfenced"})
+        self.assertEqual(
+            set(os.listdir(self.directory / "programs")),
+            {"ringfence", "ringfenced", "ringfence-cluster"},
+        )
         self.assertIn("ringfenced", run(self.directory / "programs/ringfenced", "--version"))
         self.assertTrue((self.directory / "pages/man1/ringfence.1").is_file())
         self.assertEqual(other.read_text(encoding="utf-8"), "kept")
@@ -128,6 +131,7 @@ class Wheel(Case):
         programs = self.directory / "venv/bin"
         run(programs / "pip", "install", "--no-index", package("*.whl"))
         self.first_lock([programs / "ringfenced"], [programs / "ringfence"])
+        self.three_members(programs)
 
 
 class Npm(Case):
@@ -140,3 +144,4 @@ class Npm(Case):
         run(*self.install("--ignore-scripts"))
         programs = self.directory / "node_modules/.bin"
         self.first_lock([programs / "ringfenced"], [programs / "ringfence"])
+        self.three_members(programs)
