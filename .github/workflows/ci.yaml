@@ -1,0 +1,56 @@
+# Runs the steps of .ci/run for each pull request, and the long tier at night.
+name: ci
+
+on:
+  pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  run:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(github.event_name == 'pull_request' && '["verify", "test", "compat"]' || '["long"]') }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # .ci/run needs root on Debian. The tests mount volumes and make network namespaces, and their
+    # killed processes need an init that reaps them.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: src/go/go.mod
+          cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - name: Install the tools
+        run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update
+          apt-get install -y python3-dev python3-pip python3-venv openjdk-17-jdk-headless maven
+          rustup toolchain install
+          .ci/run install
+      - run: .ci/run ${{ matrix.step }}
