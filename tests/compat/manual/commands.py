@@ -1,4 +1,4 @@
-"""Runs the `sh` blocks of the README and of "Run it next week", each page in one shell.
+"""Runs the `sh` blocks of the README, the tutorial and the pages that set up a cluster.
 
 `scripts/manual --help` lists the substitutions.
 """
@@ -25,6 +25,8 @@ PORTS = [str(first + node) for first in (7601, 7611, 7621, 7631, 7641) for node 
 PATH_START = r"""(?<![\w.~}/*])(?<!\w")"""
 # The page's commands are meant for root. None may reach this machine's files or another host.
 OUTSIDE = re.compile(PATH_START + r"/(?!dev/(?:null|stdin)|bin/sh|CN=)\w+|\bsudo\b|example\.\w+")
+# A watch begins its lines with one.
+REVISION = re.compile(r"^\d+ ", re.MULTILINE)
 
 # A reader would check these after the last step.
 AFTER_SETUP = """
@@ -91,7 +93,7 @@ class Sandbox:
         text = re.sub(r"\b76\d\d\b", lambda port: self.ports[port[0]], text)
         return re.sub(PATH_START + r"/(etc|run|usr|var)/", r"./\1/", text)
 
-    def run(self, script: str, expected: list[str]) -> None:
+    def run(self, script: str, expected: list[str]) -> str:
         """Exits unless all commands succeed and each pattern matches a line of their output."""
         script = self.localise(script)
         if outside := OUTSIDE.findall(script):
@@ -122,10 +124,11 @@ class Sandbox:
             sys.exit(f"{text}\nexit code {code}; missing output: {missing}")
         for reason in sorted(set(re.findall(r"skipped: (.*)", text))):
             skip(f"a command of the manual: {reason}")
+        return text
 
 
 def readme(sandbox: Sandbox) -> None:
-    script = blocks("README.md").replace(
+    script = (blocks("README.md") + blocks("docs/local-cluster.md")).replace(
         "ringfenced --dev &",
         "ringfenced --dev --client-listen 127.0.0.1:7601 --peer-listen 127.0.0.1:7611"
         " >server.log 2>&1 & await_output 'is ready on' server.log",
@@ -144,7 +147,28 @@ def readme(sandbox: Sandbox) -> None:
         # The local cluster's members outlive the shell.
         wipe = [str(sandbox.checkout / "scripts/cluster"), "wipe"]
         subprocess.run(wipe, env=sandbox.environment, capture_output=True, check=False)
-    print("the commands of README.md work")
+    print("the commands of README.md and docs/local-cluster.md work")
+
+
+def tutorial(sandbox: Sandbox) -> None:
+    """Each `text` block's lines must appear, in order, in the output of the block before it."""
+    page = (ROOT / "docs/tutorial.md").read_text(encoding="utf-8")
+    steps = re.findall(r"```sh\n(.*?)```(?:\s*```text\n(.*?)```)?", page, re.DOTALL)
+    script = "cd\n" + "".join(f"{commands}echo END OF BLOCK\n" for commands, _ in steps)
+    up = "ringfence-cluster up"
+    script = script.replace(up, f'{up} --free-ports >ports; eval "$(grep export ports)"')
+    sandbox.environment["PATH"] = f"{sandbox.checkout}/target/debug:{os.environ['PATH']}"
+    try:
+        text = sandbox.run(script, [".*3 of 3 members reachable"])
+    finally:
+        data = sandbox.directory / "home/ringfence-tutorial/.ringfence"
+        wipe = ["ringfence-cluster", "wipe", f"--directory={data}"]
+        subprocess.run(wipe, env=sandbox.environment, capture_output=True, check=False)
+    for (commands, shown), output in zip(steps, text.split("END OF BLOCK")[:-1], strict=True):
+        lines = iter(REVISION.sub("", output).splitlines())
+        if not all(line in lines for line in REVISION.sub("", shown).splitlines()):
+            sys.exit(f"{commands}\nprinted:{output}\nbut the tutorial shows:\n{shown}")
+    print("the commands of docs/tutorial.md work")
 
 
 def next_week(sandbox: Sandbox) -> None:
@@ -163,7 +187,7 @@ def main() -> None:
         if not shutil.which(tool):
             skip(f"the manual's commands need {tool}")
             return
-    for test in (readme, next_week):
+    for test in (readme, tutorial, next_week):
         directory = Path(tempfile.mkdtemp(prefix="ringfence-manual-"))
         try:
             test(Sandbox(directory, Path(sys.argv[1]).resolve()))

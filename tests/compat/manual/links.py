@@ -41,6 +41,7 @@ def broken(page: Path) -> Iterator[str]:
 
 def main() -> None:
     pages = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+    pages.append(ROOT / "scripts/README.md")
     problems = [f"{page.relative_to(ROOT)}: {one}" for page in pages for one in broken(page)]
     if problems:
         sys.exit("\n".join(problems))
