@@ -119,11 +119,14 @@ fn schedule(faults: &[&str]) -> Schedule {
     schedule
 }
 
-/// Waits until the condition holds. The test hangs if the condition never becomes true.
+/// Waits until the condition holds.
 async fn until(condition: impl Fn() -> bool) {
-    while !condition() {
-        tokio::task::yield_now().await;
-    }
+    let wait = async {
+        while !condition() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(120), wait).await.expect("the condition holds");
 }
 
 #[tokio::test]

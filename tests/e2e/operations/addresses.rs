@@ -46,9 +46,12 @@ async fn all_members_move_and_a_lock_keeps_its_token() {
     let second = moved(&first).await;
     for id in second.ids() {
         let mut node = second.raw(id);
-        while node.status().await.unwrap().snapshot_index == 0 {
-            until("a write", async || node.put("k", "v").await).await;
-        }
+        ringfence_harness::wait::within("a snapshot", async {
+            while node.status().await.unwrap().snapshot_index == 0 {
+                until("a write", async || node.put("k", "v").await).await;
+            }
+        })
+        .await;
     }
     let third = moved(&second).await;
     until("a write", async || third.raw(1).put("k", "moved").await).await;

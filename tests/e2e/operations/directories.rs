@@ -9,14 +9,16 @@ use std::{
 };
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, raw::text, wait::within};
+use ringfence_harness::{TestCluster, binaries, raw::text, skip, wait::within};
+use ringfence_raft::disk::directory::{give_all_to_owner, make};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
 };
 
-/// The user id that the service runs as. It is used only if the test has the right to switch users.
+/// The user id that the service runs as.
 const SERVICE: u32 = 7601;
+const NEEDS_ROOT: &str = "only root can change a file's owner";
 
 const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
 
@@ -105,23 +107,22 @@ fn owners(path: &Path, found: &mut Vec<(String, u32)>) {
 async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     let cluster = new_cluster();
     let (data, home) = (cluster.node(1).data(), cluster.node(1).data().parent().unwrap());
-    let is_root = rustix::process::geteuid().is_root();
-    let service = if is_root { SERVICE } else { rustix::process::geteuid().as_raw() };
-    chown(home, Some(service), None).unwrap();
+    if !rustix::process::geteuid().is_root() {
+        return skip(NEEDS_ROOT);
+    }
+    chown(home, Some(SERVICE), None).unwrap();
     fs::set_permissions(cluster.directory(), Permissions::from_mode(0o755)).unwrap();
     let restored = restore(&cluster, BACKUP, Stdio::null()).await;
     assert!(restored.status.success(), "{restored:?}");
     let mut found = vec![("the data directory".to_owned(), fs::metadata(data).unwrap().uid())];
     owners(data, &mut found);
-    assert!(found.len() > 7 && found.iter().all(|(_, uid)| *uid == service), "{found:?}");
+    assert!(found.len() > 7 && found.iter().all(|(_, uid)| *uid == SERVICE), "{found:?}");
 
     // The service user may have no access to the build directory.
     let program = cluster.directory().join("ringfenced");
     fs::hard_link(binaries::server(), &program).or_else(|_| fs::copy(binaries::server(), &program).map(drop)).unwrap();
     let mut command = Command::new(&program);
-    if is_root {
-        command.uid(service).gid(service);
-    }
+    command.uid(SERVICE).gid(SERVICE);
     command.arg("--config").arg(cluster.node(1).config()).current_dir("/");
     let mut server = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
     let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
@@ -129,4 +130,36 @@ async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     assert!(ready.is_some_and(|line| line.contains("is ready")));
     assert_eq!(cluster.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));
     server.kill().await.unwrap();
+}
+
+#[test]
+fn files_that_root_creates_go_to_the_directorys_owner() {
+    let directory = tempfile::tempdir().unwrap();
+    if !rustix::process::geteuid().is_root() {
+        return skip(NEEDS_ROOT);
+    }
+    let path = directory.path();
+    chown(path, Some(7601), Some(7602)).unwrap();
+    let made = path.join("a/b");
+    make(&made).unwrap();
+    let outside = tempfile::NamedTempFile::new_in(path).unwrap();
+    fs::hard_link(outside.path(), made.join("lock")).unwrap();
+    fs::create_dir(made.join("log")).unwrap();
+    fs::write(made.join("log/db"), "").unwrap();
+    std::os::unix::fs::symlink(outside.path(), made.join("log.tail")).unwrap();
+    give_all_to_owner(&made).unwrap();
+    let owner = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).unwrap();
+    for given in ["a", "a/b", "a/b/log", "a/b/log/db"] {
+        assert_eq!(owner(&path.join(given)), (7601, 7602), "{given}");
+    }
+    assert_eq!(owner(outside.path()), (0, 0), "it has names elsewhere");
+
+    // Set the owner and mode that Kubernetes gives a volume.
+    chown(path, Some(0), Some(7602)).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(0o2775)).unwrap();
+    make(&path.join("shared")).unwrap();
+    fs::write(path.join("shared/lock"), "").unwrap();
+    give_all_to_owner(&path.join("shared")).unwrap();
+    let mode = |name: &str| fs::metadata(path.join(name)).unwrap().mode() & 0o2070;
+    assert_eq!((mode("shared"), mode("shared/lock")), (0o2070, 0o060));
 }

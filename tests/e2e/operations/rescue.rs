@@ -89,9 +89,12 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
 async fn restoring_a_directory_replays_its_log_and_restoring_a_snapshot_does_not() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("snapshot_entries", 100)).await;
     let mut node = cluster.raw(1);
-    while node.status().await.unwrap().snapshot_index == 0 {
-        node.put("early", "v").await.unwrap();
-    }
+    ringfence_harness::wait::within("a snapshot", async {
+        while node.status().await.unwrap().snapshot_index == 0 {
+            node.put("early", "v").await.unwrap();
+        }
+    })
+    .await;
     // This write is the last log entry, and the disk doesn't yet record it as committed.
     node.put("late", "v").await.unwrap();
     cluster.node(1).kill().await.unwrap();

@@ -196,37 +196,4 @@ mod tests {
         fs::write(directory.path().join("thesis"), "").unwrap();
         assert_eq!(contents(directory.path()).unwrap(), (vec!["log.tail"], Some("thesis".to_owned())));
     }
-
-    #[test]
-    fn files_that_root_creates_go_to_the_directorys_owner() {
-        let directory = tempfile::tempdir().unwrap();
-        if !rustix::process::geteuid().is_root() {
-            // Only root can change a file's owner.
-            return;
-        }
-        let path = directory.path();
-        std::os::unix::fs::chown(path, Some(7601), Some(7602)).unwrap();
-        let made = path.join("a/b");
-        make(&made).unwrap();
-        let outside = tempfile::NamedTempFile::new_in(path).unwrap();
-        fs::hard_link(outside.path(), made.join("lock")).unwrap();
-        fs::create_dir(made.join("log")).unwrap();
-        fs::write(made.join("log/db"), "").unwrap();
-        std::os::unix::fs::symlink(outside.path(), made.join("log.tail")).unwrap();
-        give_all_to_owner(&made).unwrap();
-        let owner = |path: &Path| fs::metadata(path).map(|found| (found.uid(), found.gid())).unwrap();
-        for given in ["a", "a/b", "a/b/log", "a/b/log/db"] {
-            assert_eq!(owner(&path.join(given)), (7601, 7602), "{given}");
-        }
-        assert_eq!(owner(outside.path()), (0, 0), "it has names elsewhere");
-
-        // Set the owner and mode that Kubernetes gives a volume.
-        std::os::unix::fs::chown(path, Some(0), Some(7602)).unwrap();
-        fs::set_permissions(path, Permissions::from_mode(0o2775)).unwrap();
-        make(&path.join("shared")).unwrap();
-        fs::write(path.join("shared/lock"), "").unwrap();
-        give_all_to_owner(&path.join("shared")).unwrap();
-        let mode = |name: &str| fs::metadata(path.join(name)).unwrap().mode() & 0o2070;
-        assert_eq!((mode("shared"), mode("shared/lock")), (0o2070, 0o060));
-    }
 }

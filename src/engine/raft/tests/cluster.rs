@@ -285,11 +285,14 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     let mut nodes = plan.start_cluster().await;
     // Trigger the first election by hand.
     let mut turns = nodes.iter().cycle();
-    while !nodes.iter().any(|running| running.node.leadership().is_me) {
-        // Try each node in turn, because one whose log is behind can't win.
-        turns.next().unwrap().node.stand().await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let wait = async {
+        while !nodes.iter().any(|running| running.node.leadership().is_me) {
+            // Try each node in turn, because one whose log is behind can't win.
+            turns.next().unwrap().node.stand().await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("a node wins");
     let index = propose(&nodes, vec![put("a", "1")]).await;
     same_everywhere(&nodes, index).await;
     let at = leader(&nodes).await;

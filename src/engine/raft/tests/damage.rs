@@ -193,9 +193,12 @@ async fn every_combination_of_damaged_files_with_a_purged_log() {
 async fn stopped_in_memory() -> Plan {
     let plan = Plan { snapshot_entries: 10, keep_entries: 0, ..Plan::new(1, Disks::memory(1)) };
     let nodes = plan.start_cluster().await;
-    while nodes[0].node.status().purged == 0 {
-        propose(&nodes, vec![put("k", "old")]).await;
-    }
+    let wait = async {
+        while nodes[0].node.status().purged == 0 {
+            propose(&nodes, vec![put("k", "old")]).await;
+        }
+    };
+    tokio::time::timeout(std::time::Duration::from_secs(120), wait).await.expect("the log is purged");
     stop_all(nodes).await;
     plan
 }

@@ -176,9 +176,12 @@ async fn a_possibly_applied_write_is_never_reported_as_not_applied() {
     let id = Some(RequestId { session: SessionId(7), sequence: 1 });
     let proposer = cluster.proposer.clone();
     let waiting = tokio::spawn(async move { proposer.propose_one(Request { id, ..put("a") }).await });
-    while cluster.fake.replica.revision() == 0 {
-        yield_now().await;
-    }
+    let wait = async {
+        while cluster.fake.replica.revision() == 0 {
+            yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the write is applied");
     cluster.fake.lead(NOBODY);
     cluster.stopping.stop();
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
@@ -201,9 +204,12 @@ async fn a_retry_refused_for_an_ended_session_is_reported_as_unknown() {
     cluster.fake.failures.lock().push_back((ProposeError::Unknown, true));
     let proposer = cluster.proposer.clone();
     let waiting = tokio::spawn(async move { proposer.propose_one(write).await });
-    while cluster.fake.replica.revision() == 0 {
-        yield_now().await;
-    }
+    let wait = async {
+        while cluster.fake.replica.revision() == 0 {
+            yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the write is applied");
     let close = Command::CloseSession { id: SessionId(7) };
     cluster.fake.apply(&Entry { requests: vec![close.into()], ..Entry::default() });
     assert_eq!(waiting.await.unwrap(), Err(WriteError::Unknown));
@@ -383,10 +389,13 @@ async fn time_passes_in_the_state_while_nothing_is_written() {
     cluster.proposer.propose_one(session.into()).await.unwrap().unwrap();
     let opened = cluster.fake.replica.read(&Stats).unwrap().clock_ms;
     let mut index = cluster.fake.replica.applied();
-    while cluster.fake.replica.read(&Session(SessionId(9))).is_ok() {
-        index += 1;
-        cluster.fake.replica.wait_applied(index).await;
-    }
+    let wait = async {
+        while cluster.fake.replica.read(&Session(SessionId(9))).is_ok() {
+            index += 1;
+            cluster.fake.replica.wait_applied(index).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the session expires");
     assert!(cluster.fake.replica.read(&Stats).unwrap().clock_ms >= opened + 500, "it never expires before its time");
 }
 

@@ -40,9 +40,12 @@ async fn start_version(directory: &TempDir, level: u32) -> Result<Server, StartE
 async fn start(directory: &TempDir) -> (Server, Channel) {
     let server = start_version(directory, LEVEL_NEWEST).await.unwrap_or_else(|error| panic!("{error}"));
     assert!(server.ready().await.is_me);
-    while server.replica().level() < LEVEL_NEWEST {
-        sleep(Duration::from_millis(1)).await;
-    }
+    let wait = async {
+        while server.replica().level() < LEVEL_NEWEST {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), wait).await.expect("the level rises");
     let channel = Channel::from_shared(format!("http://{}", server.address())).unwrap().connect().await.unwrap();
     (server, channel)
 }

@@ -5,19 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_client::{Error, LatchState, Loss, SessionOptions};
-use ringfence_client_fake::{FakeCluster, Fault, client, cluster, status};
-use tokio::time::sleep;
+use ringfence_client_fake::{Fault, client, cluster, status};
 use tonic::{Code, Status};
+
+use crate::patience::until;
 
 fn name(name: &'static str) -> Bytes {
     Bytes::from_static(name.as_bytes())
-}
-
-/// Waits until the condition holds. The test hangs if it never does.
-async fn until(fake: &FakeCluster, so: impl Fn(&FakeCluster) -> bool) {
-    while !so(fake) {
-        sleep(Duration::from_millis(5)).await;
-    }
 }
 
 fn short() -> SessionOptions {
@@ -26,20 +20,16 @@ fn short() -> SessionOptions {
 
 #[tokio::test]
 async fn a_session_is_renewed_although_members_die_or_hang() {
-    let (_fake, mut nodes) = cluster();
+    let (fake, mut nodes) = cluster();
     let client = client(&nodes).await;
     let options = SessionOptions::new().ttl(Duration::from_secs(3));
     let session = client.open_session(options).await.unwrap();
     let renewals = |nodes: &[ringfence_client_fake::Node]| nodes.iter().map(|node| node.calls("renew")).sum::<u64>();
-    while renewals(&nodes) == 0 {
-        sleep(Duration::from_millis(10)).await;
-    }
+    until(&fake, |_| renewals(&nodes) > 0).await;
     nodes[0].kill();
     nodes[1].faults("renew", [Fault::Hang]);
     let before = renewals(&nodes);
-    while renewals(&nodes) < before + 3 {
-        sleep(Duration::from_millis(10)).await;
-    }
+    until(&fake, |_| renewals(&nodes) >= before + 3).await;
     assert!(session.is_valid());
 }
 

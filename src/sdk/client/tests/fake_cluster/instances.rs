@@ -7,6 +7,8 @@ use bytes::Bytes;
 use ringfence_client::{Client, Error, Loss, RetryPolicy, WatchItem, WatchOptions};
 use ringfence_client_fake::{FakeCluster, Node, builder, client, cluster, no_leader};
 
+use crate::patience::until;
+
 /// Longer than any test, so that a regular renewal or expiry can't be mistaken for the client's
 /// reaction.
 const TTL: Duration = Duration::from_secs(36_000);
@@ -107,9 +109,7 @@ async fn waiters_and_watches_continue_in_a_new_cluster() {
     let mut changes = client.watch(WatchOptions::key("k")).await.unwrap();
     let _holder = client.lock("l").ttl(TTL).acquire().await.unwrap();
     let waiter = tokio::spawn(client.lock("l").ttl(TTL).acquire());
-    while own.queue(b"l").len() < 2 {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until(&own, |own| own.queue(b"l").len() >= 2).await;
     let wiped = other_cluster(1);
     wiped.put(&Bytes::from("k"), &Bytes::from("new"), None);
     // Use up the first session ids, so that the fake clusters don't pick the same ids. Two real

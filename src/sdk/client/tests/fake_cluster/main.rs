@@ -7,6 +7,7 @@ mod instances;
 mod levels;
 mod limits;
 mod links;
+mod patience;
 mod proclaiming;
 mod retries;
 mod waits;

@@ -6,6 +6,8 @@ use ringfence_client::{Error, RetryPolicy, WatchOptions};
 use ringfence_client_fake::{Fault, builder, client, cluster, no_leader, status};
 use tonic::{Code, Status};
 
+use crate::patience::within;
+
 fn broken() -> Status {
     Status::unknown("transport error")
 }
@@ -22,10 +24,13 @@ async fn writes_go_to_the_leader_and_follow_it() {
     // The next write's response carries the new term, which makes the client look for the leader.
     fake.lead(2);
     kv.put("a", "1").await.unwrap();
-    while nodes[1].calls("put") == 0 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-        kv.put("a", "1").await.unwrap();
-    }
+    within(async {
+        while nodes[1].calls("put") == 0 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            kv.put("a", "1").await.unwrap();
+        }
+    })
+    .await;
     let before = nodes[0].calls("put");
     kv.put("a", "1").await.unwrap();
     assert_eq!(nodes[0].calls("put"), before);
@@ -46,7 +51,7 @@ async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
         assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
         assert_eq!(fake.revision(), before + 1);
         for node in &nodes {
-            while client.kv().put("drain", "").await.is_err() {}
+            within(async { while client.kv().put("drain", "").await.is_err() {} }).await;
             let _ = node;
         }
     }

@@ -4,7 +4,8 @@ use std::{iter::repeat_n, time::Duration};
 
 use ringfence_client::{Error, RetryPolicy};
 use ringfence_client_fake::{Fault, Node, builder, client, cluster, no_leader};
-use tokio::time::sleep;
+
+use crate::patience::{until, within};
 
 #[tokio::test]
 async fn an_unlimited_wait_and_a_cleanup_continue_after_a_call_runs_out_of_attempts() {
@@ -14,10 +15,8 @@ async fn an_unlimited_wait_and_a_cleanup_continue_after_a_call_runs_out_of_attem
         node.faults("open", repeat_n(no_leader(), 3));
         node.faults("close", repeat_n(no_leader(), 3));
     }
-    drop(client.lock("l").acquire().await.unwrap());
-    while cluster.sessions() > 0 {
-        sleep(Duration::from_millis(5)).await;
-    }
+    drop(within(client.lock("l").acquire()).await.unwrap());
+    until(&cluster, |cluster| cluster.sessions() == 0).await;
 }
 
 #[tokio::test]

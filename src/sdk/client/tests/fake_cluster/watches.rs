@@ -5,6 +5,8 @@ use ringfence_client::{Error, WatchItem, WatchOptions, Watcher};
 use ringfence_client_fake::{FakeCluster, Fault, client, cluster};
 use tonic::Status;
 
+use crate::patience::within;
+
 fn put(fake: &FakeCluster, key: &str) -> u64 {
     fake.put(&Bytes::copy_from_slice(key.as_bytes()), &Bytes::new(), None)
 }
@@ -12,12 +14,15 @@ fn put(fake: &FakeCluster, key: &str) -> u64 {
 /// Reads events up to this revision.
 async fn revisions(watcher: &mut Watcher, last: u64) -> Vec<u64> {
     let mut seen = Vec::new();
-    while seen.last() != Some(&last) {
-        match watcher.next().await.unwrap().unwrap() {
-            WatchItem::Events(events) => seen.extend(events.iter().map(|event| event.kv.mod_revision)),
-            item => panic!("{item:?}"),
+    within(async {
+        while seen.last() != Some(&last) {
+            match watcher.next().await.unwrap().unwrap() {
+                WatchItem::Events(events) => seen.extend(events.iter().map(|event| event.kv.mod_revision)),
+                item => panic!("{item:?}"),
+            }
         }
-    }
+    })
+    .await;
     seen
 }
 
@@ -68,10 +73,13 @@ async fn progress_advances_the_resume_revision() {
     let mut watcher = client.watch(options).await.unwrap();
     put(&fake, "elsewhere");
     put(&fake, "elsewhere");
-    while watcher.next_revision() < 3 {
-        let item = watcher.next().await.unwrap().unwrap();
-        assert!(matches!(item, WatchItem::Progress(_)));
-    }
+    within(async {
+        while watcher.next_revision() < 3 {
+            let item = watcher.next().await.unwrap().unwrap();
+            assert!(matches!(item, WatchItem::Progress(_)));
+        }
+    })
+    .await;
     // The watch resumes although the history before its position is compacted and its stream
     // breaks.
     fake.compact(2);

@@ -1,0 +1,23 @@
+//! Waits that fail instead of hanging.
+
+use std::time::Duration;
+
+use ringfence_client_fake::FakeCluster;
+use tokio::time::{sleep, timeout};
+
+/// Long, so that a slow machine fails nothing.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+pub async fn within<T>(wait: impl Future<Output = T>) -> T {
+    timeout(PATIENCE, wait).await.expect("the test waited in vain")
+}
+
+/// Waits until the condition holds.
+pub async fn until(fake: &FakeCluster, holds: impl Fn(&FakeCluster) -> bool) {
+    within(async {
+        while !holds(fake) {
+            sleep(Duration::from_millis(5)).await;
+        }
+    })
+    .await;
+}
