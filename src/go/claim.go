@@ -27,12 +27,12 @@ func WithTTL(ttl time.Duration) LockOption { return func(c *claim) { c.ttl = ttl
 
 // WithShared shares the lock with other shared holders.
 func WithShared() LockOption {
-	return func(c *claim) { c.mode, c.permits = pb.LockMode_LOCK_MODE_SHARED, 0 }
+	return func(c *claim) { c.setMode(pb.LockMode_LOCK_MODE_SHARED, 0) }
 }
 
 // WithPermits makes the lock a semaphore with at most this many holders.
 func WithPermits(permits uint32) LockOption {
-	return func(c *claim) { c.mode, c.permits = pb.LockMode_LOCK_MODE_SEMAPHORE, permits }
+	return func(c *claim) { c.setMode(pb.LockMode_LOCK_MODE_SEMAPHORE, permits) }
 }
 
 // WithValue attaches a note, which `ringfence lock show` prints.
@@ -45,6 +45,7 @@ type claim struct {
 	ttl         time.Duration
 	mode        pb.LockMode
 	permits     uint32
+	hasTwoModes bool
 	onlyIfFree  bool
 	// A function runs under the lock, so the client knows when the work ends.
 	isScoped bool
@@ -63,10 +64,18 @@ func (c *Client) newClaim(name string, options []LockOption) *claim {
 	return wanted
 }
 
+func (c *claim) setMode(mode pb.LockMode, permits uint32) {
+	c.hasTwoModes = c.hasTwoModes || c.mode != pb.LockMode_LOCK_MODE_EXCLUSIVE && c.mode != mode
+	c.mode, c.permits = mode, permits
+}
+
 // acquire waits for the lock, and queues again whenever it loses its session or its place.
 func (c *claim) acquire(caller context.Context) (*Lock, error) {
 	if c.ttl < 500*time.Millisecond {
 		return nil, invalid("the TTL must be at least 500ms, not %v", c.ttl)
+	}
+	if c.hasTwoModes {
+		return nil, invalid("give either WithShared or WithPermits")
 	}
 	if err := c.client.enter(); err != nil {
 		return nil, err
@@ -84,6 +93,9 @@ func (c *claim) acquire(caller context.Context) (*Lock, error) {
 		isOver := c.session.check() != nil
 		if err == nil && !isOver {
 			return newLock(caller, c), nil
+		}
+		if err == nil {
+			c.client.log.Warn("ringfence: a lease ended before its grant arrived; claiming again", "lock", c.name, "ttl", c.ttl)
 		}
 		c.withdrawal = c.session.close()
 		if isOver || isSessionGone(err) || refusal(err).Reason == "CLAIM_LOST" {

@@ -97,6 +97,21 @@ func TestKeysAndLargeLists(t *testing.T) {
 	equal(t, must(kv.Delete(ctx, "ä")), false)
 }
 
+func TestAWatchNoticesARevisionOfAnotherCluster(t *testing.T) {
+	server := ringfencetest.Start(t)
+	ctx, client, writer := t.Context(), server.Client(), server.Client().KV()
+	first := func(options ...ringfence.WatchOption) (ringfence.Change, error) {
+		next, stop := iter.Pull2(client.Watch(ctx, "key", options...))
+		defer stop()
+		change, err, _ := next()
+		return change, err
+	}
+	is(t, errorOf(first(ringfence.AfterRevision(1<<64-1))), ringfence.ErrCompacted, "only at revision")
+	equal(t, must(first(ringfence.AfterRevision(1000), ringfence.WithSnapshot())).Snapshot, true)
+	unseen, last := must(writer.Put(ctx, "key", nil)), must(writer.Put(ctx, "key", nil))
+	equal(t, must(first(ringfence.AfterRevision(unseen))).Revision, last)
+}
+
 func TestAnObserverFollowsTheLeaderThroughAnOutage(t *testing.T) {
 	server := ringfencetest.Start(t)
 	ctx, election := t.Context(), server.Client().Election("boss")
@@ -141,6 +156,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	is(t, errorOf(client.Lock(ctx, "")), ringfence.ErrInvalid, "name")
 	is(t, errorOf(client.Lock(ctx, "a", ringfence.WithTTL(10))), ringfence.ErrInvalid, "10ns")
 	is(t, errorOf(client.Lock(ctx, "a", ringfence.WithPermits(0))), ringfence.ErrInvalid, "permits")
+	is(t, errorOf(client.Lock(ctx, "a", ringfence.WithPermits(2), ringfence.WithShared())), ringfence.ErrInvalid, "either")
 	is(t, errorOf(client.KV().Put(ctx, "a", make([]byte, 5<<20))), ringfence.ErrInvalid, "bytes")
 	for _, err := range client.Watch(ctx, "", ringfence.WithExactKey()) {
 		is(t, err, ringfence.ErrInvalid, "key")
@@ -162,6 +178,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 		"no member":        ringfence.WithEndpoints(),
 		"RINGFENCE_CACERT": ringfence.WithEndpoints("https://" + server.Endpoint()),
 		"no PEM":           ringfence.WithCACert(prose),
+		"not its contents": ringfence.WithCACert("-----BEGIN CERTIFICATE-----"),
 		"one token":        ringfence.WithCredentials(prose),
 		"prose.missing":    ringfence.WithCredentials(prose + ".missing"),
 	} {

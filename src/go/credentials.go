@@ -102,6 +102,9 @@ func loadTLS(s *settings) (credentials.TransportCredentials, error) {
 		if err := errors.Join(certErr, keyErr); err != nil {
 			return nil, invalid("can't read the client's certificate: %w", err)
 		}
+		if bytes.Contains(key, []byte("ENCRYPTED")) {
+			return nil, invalid("%s holds no unencrypted PEM key", s.key)
+		}
 		pair, err := tls.X509KeyPair(cert, key)
 		if err != nil {
 			return nil, invalid("%s and %s: %w", s.cert, s.key, err)

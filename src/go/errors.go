@@ -3,6 +3,7 @@ package ringfence
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -91,6 +92,30 @@ func (e *RefusedError) isAmbiguous() bool {
 		return e.Reason == ""
 	}
 	return false
+}
+
+// diagnose says why a probe failed. It suspects the settings only if they have never worked.
+func diagnose(err error, isFirstContact bool) string {
+	refused := refusal(err)
+	text := refused.Message
+	has := func(words string) bool { return strings.Contains(text, words) }
+	switch {
+	case refused.code == codes.Unimplemented:
+		return "this isn't a member's client port; it may be the peer port, or another gRPC server"
+	case refused.code == codes.DeadlineExceeded && refused.Reason == "":
+		return "no answer"
+	case has("does not look like a TLS handshake"):
+		return "this port has no TLS, but WithCACert or RINGFENCE_CACERT is set"
+	case has("tls: certificate required"):
+		return "the member requires a client certificate; set RINGFENCE_CERT and RINGFENCE_CERT_KEY"
+	case has("remote error: tls"):
+		return "the member refused the handshake; check the client's certificate: " + text
+	case has("failed to verify certificate"):
+		return "the member's certificate doesn't fit RINGFENCE_CACERT or this address: " + text
+	case isFirstContact && refused.Reason == "" && !has("while dialing"):
+		return text + " (is this a client port, and does it need RINGFENCE_CACERT or RINGFENCE_CERT?)"
+	}
+	return text
 }
 
 func isSessionGone(err error) bool {

@@ -263,11 +263,7 @@ func (r *router) judge(found *finding, floor uint64, ownHeardAt *time.Time) bool
 	m := found.member
 	switch {
 	case found.err != nil:
-		problem := refusal(found.err).Message
-		if strings.Contains(problem, "server preface") || status.Code(found.err) == codes.Unimplemented {
-			problem += " (is this a client port, and does it need RINGFENCE_CACERT or RINGFENCE_CERT?)"
-		}
-		r.note(m, problem)
+		r.note(m, diagnose(found.err, r.history == nil))
 		return false
 	case r.history == nil || r.history.includes(found.Header):
 		*ownHeardAt, m.wasOwn = time.Now(), r.history != nil

@@ -100,6 +100,10 @@ func (s *settings) findFiles() error {
 				return invalid("%s is empty; name a file, or unset it", name)
 			}
 		}
+		// Later errors quote the path, and would put a private key into the logs.
+		if strings.Contains(*file, "-----BEGIN") {
+			return invalid("%s and its option take the path of a file, not its contents", name)
+		}
 		if home, err := os.UserHomeDir(); err == nil && strings.HasPrefix(*file, "~/") {
 			*file = home + (*file)[1:]
 		}

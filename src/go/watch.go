@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"math"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -31,8 +32,11 @@ type WatchOption func(*watch)
 // WithSnapshot yields the current keys first, and again whenever the watch can't resume.
 func WithSnapshot() WatchOption { return func(w *watch) { w.snapshots = true } }
 
-// AfterRevision resumes after the revision of an earlier [Change] or write.
-func AfterRevision(revision uint64) WatchOption { return func(w *watch) { w.next = revision + 1 } }
+// AfterRevision resumes after the revision of an earlier [Change] or write. A revision that the
+// cluster hasn't reached counts as compacted, because it comes from another cluster's history.
+func AfterRevision(revision uint64) WatchOption {
+	return func(w *watch) { w.next = min(revision, math.MaxInt64) + 1 }
+}
 
 // WithExactKey watches one key instead of a prefix.
 func WithExactKey() WatchOption { return func(w *watch) { w.isExact = true } }
@@ -67,10 +71,8 @@ func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOptio
 
 // follow reads one stream. It returns nil when the program leaves its loop.
 func (w *watch) follow(ctx context.Context, via *route) error {
-	if w.history != nil && w.history != via.history {
-		if err := w.startOver("the cluster was replaced or went back"); err != nil {
-			return err
-		}
+	if err := w.checkHistory(ctx, via); err != nil {
+		return err
 	}
 	w.history, w.pending = via.history, Change{}
 	stream, err := pb.NewWatchClient(via.conn).Watch(ctx)
@@ -94,6 +96,22 @@ func (w *watch) follow(ctx context.Context, via *route) error {
 			return nil
 		}
 	}
+}
+
+// checkHistory starts over unless the route's cluster has the revision that the program saw last.
+func (w *watch) checkHistory(ctx context.Context, via *route) error {
+	if w.history != nil && w.history != via.history {
+		return w.startOver("the cluster was replaced or went back")
+	}
+	if w.next <= via.history.revision.Load()+1 {
+		return nil
+	}
+	var fresh pb.ClusterMembersResponse
+	err := via.invoke(ctx, pb.Cluster_Members_FullMethodName, &pb.ClusterMembersRequest{}, &fresh)
+	if now := fresh.Header.GetRevision(); err == nil && w.next > now+1 {
+		return w.startOver(fmt.Sprintf("the cluster is only at revision %d; was it replaced or restored?", now))
+	}
+	return err
 }
 
 func (w *watch) handle(message *pb.WatchResponse) bool {
