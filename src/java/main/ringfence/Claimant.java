@@ -6,6 +6,8 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.Common.Claim;
 import ringfence.v1.LockOuterClass.LockAcquireRequest;
@@ -15,6 +17,7 @@ import ringfence.v1.SessionOuterClass.SessionOpenResponse;
 
 /** One call's way to a lock. It queues again whenever it loses its session or its place. */
 final class Claimant {
+  private static final Logger LOG = LoggerFactory.getLogger(Claimant.class);
   private static final SecureRandom IDS = new SecureRandom();
 
   /** An abandoned request stays open this long, in case it arrives late. */
@@ -70,6 +73,9 @@ final class Claimant {
       }
       if (session.isAlive()) {
         lock = new Lock(client, session, claim, history, use);
+      } else {
+        String name = wanted.getName().toStringUtf8();
+        LOG.warn("a lease of {} ended before the grant of {} arrived", ttl, name);
       }
     } catch (RingfenceException error) {
       boolean isExpected =

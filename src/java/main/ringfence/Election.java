@@ -93,7 +93,7 @@ public final class Election {
     }
 
     @Override
-    ElectionObserveRequest resume(Route route) {
+    ElectionObserveRequest resume(Route route, Limit limit) {
       return ElectionObserveRequest.newBuilder().setName(name).build();
     }
 

@@ -38,6 +38,27 @@ record Failure(Status.Code code, String reason, String message) {
     return Status.UNAVAILABLE.withDescription(why).asRuntimeException();
   }
 
+  /** Says why a probe failed. It suspects the settings only if they have never worked. */
+  String diagnose(boolean isFirstContact) {
+    if (code == Status.Code.UNIMPLEMENTED) {
+      return "this isn't a member's client port; it may be the peer port, or another gRPC server";
+    } else if (message.contains("not an SSL/TLS record")) {
+      return "this port has no TLS, but caCert or RINGFENCE_CACERT is set";
+    } else if (message.contains("INADEQUATE_SECURITY")) {
+      return "this port requires TLS; set RINGFENCE_CACERT";
+    } else if (message.contains("certificate_required")) {
+      return "the member requires a client certificate; set RINGFENCE_CERT and RINGFENCE_CERT_KEY";
+    } else if (message.contains("Received fatal alert")) {
+      return "the member refused the handshake; check the client's certificate: " + message;
+    } else if (message.matches("(?s).*(PKIX|No name matching|No subject alternative).*")) {
+      return "the member's certificate doesn't fit RINGFENCE_CACERT or this address: " + message;
+    } else if (isFirstContact && message.matches("(?is).*(http2|ssl|closed|reset|pipe).*")) {
+      return message
+          + " (is this a client port, and does it need RINGFENCE_CACERT or RINGFENCE_CERT?)";
+    }
+    return message;
+  }
+
   boolean isTransient() {
     return code == Status.Code.UNAVAILABLE || reason.equals("OVERLOADED") || isAmbiguous();
   }

@@ -27,7 +27,7 @@ abstract class Follower<Q, A, T> implements Feed<T> {
   }
 
   /** Returns the first request of a new stream. */
-  abstract Q resume(Route route);
+  abstract Q resume(Route route, Limit limit) throws InterruptedException;
 
   abstract void handle(A message, Route route, Limit limit) throws InterruptedException;
 
@@ -79,14 +79,14 @@ abstract class Follower<Q, A, T> implements Feed<T> {
   private boolean readOne(Route route, Limit limit) throws InterruptedException {
     if (stream == null || stream.route != route) {
       dropStream();
-      Q request = resume(route);
+      Q request = resume(route, request(route));
       stream = new Stream<>(route, rpc);
       stream.send(request);
     }
     try {
       A message = stream.read(limit);
       if (message != null) {
-        handle(message, route, calls.request().and(ending).and(route.ending()));
+        handle(message, route, request(route));
         isStarted = true;
       }
       return message != null;
@@ -94,6 +94,11 @@ abstract class Follower<Q, A, T> implements Feed<T> {
       dropStream();
       throw error;
     }
+  }
+
+  /** Returns the limit for a request beside the stream, which a short poll must not cut off. */
+  private Limit request(Route route) {
+    return calls.request().and(ending).and(route.ending());
   }
 
   private void dropStream() {

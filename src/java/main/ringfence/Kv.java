@@ -30,7 +30,12 @@ public final class Kv {
   }
 
   static ByteString bytes(String text, String what) {
-    return ByteString.copyFromUtf8(Objects.requireNonNull(text, what));
+    var bytes = ByteString.copyFromUtf8(Objects.requireNonNull(text, what));
+    // The encoder writes "?" for such a character, so different names would become one.
+    if (!bytes.toStringUtf8().equals(text)) {
+      throw new IllegalArgumentException("the " + what + " has half of a surrogate pair");
+    }
+    return bytes;
   }
 
   /** Returns a key, if it exists. */
@@ -77,12 +82,13 @@ public final class Kv {
 
   /** Writes a key as text, and returns the revision of the write. */
   public long put(String key, String value) throws InterruptedException {
-    return put(key, value.getBytes(UTF_8));
+    return put(key, bytes(value, "value").toByteArray());
   }
 
   /** Writes a key if it still has this {@link Entry#modRevision}. With 0, it must not exist. */
   public boolean compareAndSet(String key, long modRevision, byte[] value)
       throws InterruptedException {
+    Settings.require(modRevision >= 0, "the revision must not be negative; 0 means a missing key");
     var unchanged = Compare.newBuilder().setKey(bytes(key, "key")).setModRevision(modRevision);
     var inner = TxnRequest.newBuilder().addCompare(unchanged).addThen(putOp(key, value));
     return write(TxnOp.newBuilder().setTxn(inner)).getResponses(0).getTxn().getSucceeded();
@@ -91,7 +97,7 @@ public final class Kv {
   /** Like {@link #compareAndSet(String, long, byte[])}, for text. */
   public boolean compareAndSet(String key, long modRevision, String value)
       throws InterruptedException {
-    return compareAndSet(key, modRevision, value.getBytes(UTF_8));
+    return compareAndSet(key, modRevision, bytes(value, "value").toByteArray());
   }
 
   /** Deletes a key, and returns whether it existed. */
@@ -101,6 +107,7 @@ public final class Kv {
   }
 
   private static TxnOp.Builder putOp(String key, byte[] value) {
+    Objects.requireNonNull(value, "value");
     return TxnOp.newBuilder()
         .setPut(
             PutRequest.newBuilder().setKey(bytes(key, "key")).setValue(ByteString.copyFrom(value)));

@@ -113,6 +113,11 @@ public final class Lock implements AutoCloseable {
     }
   }
 
+  @Override
+  public String toString() {
+    return "Lock[name=" + name() + ", token=" + token() + ", held=" + isHeld() + "]";
+  }
+
   LockLostException loss() {
     return new LockLostException(name(), ending.cause());
   }

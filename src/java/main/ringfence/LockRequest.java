@@ -3,6 +3,7 @@ package ringfence;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.concurrent.TimeUnit;
 import ringfence.v1.Common.LockMode;
 import ringfence.v1.SessionOuterClass.SessionClaim;
 
@@ -23,24 +24,34 @@ public final class LockRequest {
 
   /** Sets how long the lock outlives a holder that dies; by default 10 seconds. */
   public LockRequest withTtl(Duration time) {
-    Settings.require(time.toMillis() >= 500, "the TTL must be at least 500 ms, not " + time);
+    long millis = TimeUnit.MILLISECONDS.convert(Objects.requireNonNull(time, "the TTL"));
+    Settings.require(
+        millis >= 500 && millis <= Limit.FOREVER.toMillis(),
+        "the TTL must be from 500 ms to 100 years, not " + time);
     return new LockRequest(client, claim, time);
   }
 
   /** Shares the lock with other shared holders. */
   public LockRequest shared() {
-    return with(claim.toBuilder().setMode(LockMode.LOCK_MODE_SHARED).clearPermits());
+    return with(inMode(LockMode.LOCK_MODE_SHARED));
   }
 
   /** Makes the lock a semaphore with at most this many holders. */
   public LockRequest withPermits(int permits) {
     Settings.require(permits > 0, "the permits must be at least 1, not " + permits);
-    return with(claim.toBuilder().setMode(LockMode.LOCK_MODE_SEMAPHORE).setPermits(permits));
+    return with(inMode(LockMode.LOCK_MODE_SEMAPHORE).setPermits(permits));
   }
 
   /** Attaches a note, which {@code ringfence lock show} prints. */
   public LockRequest withValue(String value) {
     return with(claim.toBuilder().setValue(Kv.bytes(value, "value")));
+  }
+
+  private SessionClaim.Builder inMode(LockMode mode) {
+    Settings.require(
+        claim.getMode() == LockMode.LOCK_MODE_EXCLUSIVE || claim.getMode() == mode,
+        "call either shared or withPermits");
+    return claim.toBuilder().setMode(mode);
   }
 
   private LockRequest with(SessionClaim.Builder changed) {

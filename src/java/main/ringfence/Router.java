@@ -148,11 +148,7 @@ final class Router {
     }
 
     ClusterMembersResponse note(Throwable error) {
-      String problem = Failure.of(error).message();
-      if (history == null && problem.matches("(?is).*(http2|ssl|closed|reset).*")) {
-        problem += " (is this a client port, and does it need RINGFENCE_CACERT or RINGFENCE_CERT?)";
-      }
-      problems.put(member.address, problem);
+      problems.put(member.address, Failure.of(error).diagnose(history == null));
       return null;
     }
   }

@@ -12,9 +12,12 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
+import java.security.PrivateKey;
 import java.security.PublicKey;
+import java.security.Signature;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
+import java.security.interfaces.RSAKey;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.Base64;
 import java.util.List;
@@ -96,16 +99,30 @@ final class TlsFiles {
     byte[] der = Base64.getMimeDecoder().decode(pem.group(2));
     PublicKey publicKey = chain[0].getPublicKey();
     var spec = new PKCS8EncodedKeySpec(pem.group(1) == null ? der : toPkcs8(der, publicKey));
+    PrivateKey privateKey = KeyFactory.getInstance(publicKey.getAlgorithm()).generatePrivate(spec);
+    Settings.require(isPair(privateKey, publicKey), key + " isn't the key of " + cert);
     var store = KeyStore.getInstance("JKS");
     store.load(null, null);
-    store.setKeyEntry(
-        "client",
-        KeyFactory.getInstance(publicKey.getAlgorithm()).generatePrivate(spec),
-        new char[0],
-        chain);
+    store.setKeyEntry("client", privateKey, new char[0], chain);
     var factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
     factory.init(store, new char[0]);
     return factory.getKeyManagers();
+  }
+
+  /** Java accepts any key, also the old one beside a certificate that was just renewed. */
+  private static boolean isPair(PrivateKey privateKey, PublicKey publicKey)
+      throws GeneralSecurityException {
+    if (privateKey instanceof RSAKey secret && publicKey instanceof RSAKey known) {
+      return secret.getModulus().equals(known.getModulus());
+    }
+    String algorithm = publicKey.getAlgorithm();
+    var signature = Signature.getInstance(algorithm.equals("EC") ? "SHA256withECDSA" : algorithm);
+    signature.initSign(privateKey);
+    signature.update(publicKey.getEncoded());
+    final byte[] signed = signature.sign();
+    signature.initVerify(publicKey);
+    signature.update(publicKey.getEncoded());
+    return signature.verify(signed);
   }
 
   /** Java reads only PKCS #8: a version, the public key's algorithm, and the traditional key. */

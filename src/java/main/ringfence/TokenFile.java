@@ -28,6 +28,10 @@ final class TokenFile {
 
   /** Reads a PEM or token file, which an editor may have saved with a BOM or as UTF-16. */
   static String text(Path file) {
+    // The error below quotes the path, and would put a private key into the logs.
+    Settings.require(
+        !String.valueOf(file).contains("-----BEGIN"),
+        "the TLS settings take the path of a file, not its contents");
     try {
       byte[] bytes = file == null ? new byte[0] : Files.readAllBytes(file);
       boolean isWide = bytes.length > 0 && (bytes[0] & 0xfe) == 0xfe;

@@ -3,6 +3,7 @@ package ringfence;
 import java.util.ArrayList;
 import java.util.List;
 import ringfence.RingfenceException.Kind;
+import ringfence.v1.ClusterOuterClass.ClusterMembersRequest;
 import ringfence.v1.KvOuterClass.RangeRequest;
 import ringfence.v1.WatchOuterClass.Event;
 import ringfence.v1.WatchOuterClass.WatchCanceled;
@@ -27,7 +28,10 @@ public final class Watch {
     return new Watch(calls, create.toBuilder().setSnapshot(true));
   }
 
-  /** Resumes after the revision of an earlier {@link Change} or write. */
+  /**
+   * Resumes after the revision of an earlier {@link Change} or write. A revision that the cluster
+   * hasn't reached counts as compacted, because it comes from another cluster's history.
+   */
   public Watch afterRevision(long revision) {
     Settings.require(revision >= 0, "the revision must not be negative, but is " + revision);
     return new Watch(calls, create.toBuilder().setStartRevision(revision + 1));
@@ -61,9 +65,15 @@ public final class Watch {
     }
 
     @Override
-    WatchRequest resume(Route route) {
+    WatchRequest resume(Route route, Limit limit) throws InterruptedException {
       if (history != null && history != route.history()) {
         startOver("the cluster was replaced or went back");
+      } else if (next - 1 > route.history().revision.get()) {
+        var fresh = route.call(Rpc.MEMBERS, ClusterMembersRequest.getDefaultInstance(), limit);
+        long now = fresh.getHeader().getRevision();
+        if (next - 1 > now) {
+          startOver("the cluster is only at revision " + now + "; was it replaced or restored?");
+        }
       }
       history = route.history();
       isCreated = false;

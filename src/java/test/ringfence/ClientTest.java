@@ -116,6 +116,20 @@ class ClientTest {
   }
 
   @Test
+  void watchNoticesRevisionOfAnotherCluster(TestServer server, Ringfence client) throws Exception {
+    Watch watch = client.watch("key");
+    fails(RingfenceException.class, "only at revision", watch.afterRevision(Long.MAX_VALUE)::open);
+    try (var changes = watch.afterRevision(1000).withSnapshot().open()) {
+      assertTrue(changes.take().snapshot());
+    }
+    var settings = Ringfence.builder().environment(Map.of()).endpoints(server.endpoint());
+    try (var writer = settings.timeout(LONG).connect();
+        var changes = watch.afterRevision(writer.kv().put("key", "")).open()) {
+      assertEquals(writer.kv().put("key", ""), changes.take().revision());
+    }
+  }
+
+  @Test
   void latchLeadsAgainAndTellsItsListeners(TestServer server, Ringfence client) throws Exception {
     var news = new LinkedBlockingQueue<Boolean>();
     Election election = client.election("boss").withTtl(LONG);
@@ -171,6 +185,10 @@ class ClientTest {
     var invalid = IllegalArgumentException.class;
     fails(invalid, "name", client.lock("")::acquire);
     fails(invalid, "TTL", () -> client.lock("a").withTtl(Duration.ZERO));
+    fails(invalid, "TTL", () -> client.lock("a").withTtl(Duration.ofSeconds(Long.MAX_VALUE)));
+    fails(invalid, "either", () -> client.lock("a").withPermits(2).shared());
+    fails(invalid, "surrogate", () -> client.lock("🔒".substring(1)));
+    fails(invalid, "negative", () -> client.kv().compareAndSet("a", -1, ""));
     fails(invalid, "bytes", () -> client.kv().put("a", new byte[5 << 20]));
     fails(invalid, "key", client.watch("").exactKey()::open);
     try (var latch = client.leaderLatch("", "me")) {
@@ -191,6 +209,7 @@ class ClientTest {
         settings.get().timeout(Duration.ofSeconds(1))::connect);
     Path prose = Files.writeString(directory.resolve("prose"), "two words");
     fails(invalid, "no PEM", settings.get().caCert(prose)::build);
+    fails(invalid, "not its contents", settings.get().caCert(Path.of("-----BEGIN"))::build);
     fails(invalid, "one token", settings.get().credentials(prose)::build);
     fails(invalid, "missing", settings.get().credentials(directory.resolve("missing"))::build);
     fails(invalid, "host:port", settings.get().endpoints("localhost")::build);
