@@ -15,6 +15,8 @@ pub enum Fault {
     DoneBut(Status),
     /// The call is neither applied nor answered.
     Hang,
+    /// The call is applied and answered after this time.
+    Slow(std::time::Duration),
 }
 
 /// The faults planned for a member, and how many calls of each name it has received.

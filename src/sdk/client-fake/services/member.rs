@@ -30,6 +30,10 @@ impl Member {
                 done().await?;
                 Err(status)
             }
+            Some(Fault::Slow(time)) => {
+                tokio::time::sleep(time).await;
+                done().await.map(Response::new)
+            }
             Some(Fault::Hang) => std::future::pending().await,
         }
     }

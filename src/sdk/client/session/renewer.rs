@@ -4,22 +4,27 @@
 //! that are due at about the same time share one message. Each message has a deadline for its
 //! answer, because a stream can stall without breaking. If the stream breaks or an answer is
 //! overdue, the renewer switches to the next member at once. It resends all unacknowledged renewals
-//! there, and records their new send time.
+//! there, and records their new send time. An overdue stream stays open, and its answers still
+//! count, so that a cluster that is merely slow costs no session.
 //!
 //! When the client moves to another cluster, all renewals become due immediately.
 //!
 //! `Session::renew` makes that session's renewal due immediately. The call returns when the cluster
 //! has acknowledged a renewal that was sent after the call began.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::ready, sync::Arc, time::Duration};
 
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream, SelectAll},
+};
 use ringfence_proto::v1;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Response, Status};
 
 use super::{
     cleanup::Cleanup,
@@ -36,6 +41,11 @@ const SESSIONS_PER_MESSAGE_MAX: usize = 1000;
 /// the smallest TTL in the message.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(150);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+/// An overdue stream stays open at most this long, which bounds their number in an outage.
+const LATENESS_MAX: Duration = Duration::from_secs(30);
+
+type Requests = mpsc::Sender<v1::SessionRenewRequest>;
+type Answers = BoxStream<'static, Result<v1::SessionRenewResponse, Status>>;
 
 /// A command for the renewer.
 #[derive(Debug)]
@@ -50,8 +60,9 @@ pub(crate) enum RenewerCommand {
 struct RenewedLease {
     lease: Arc<Lease>,
     due: Instant,
-    /// The callers that wait for the next renewal.
-    waiting: Vec<oneshot::Sender<()>>,
+    /// The callers that wait for the next renewal, each with the number of the last message before
+    /// its call.
+    waiting: Vec<(u64, oneshot::Sender<()>)>,
 }
 
 /// A message that waits for its answer.
@@ -59,8 +70,6 @@ struct Pending {
     sent: Moment,
     answer_by: Instant,
     ids: Vec<SessionId>,
-    /// The callers that wait for this message's acknowledgement, with their sessions.
-    waiting: Vec<(SessionId, oneshot::Sender<()>)>,
 }
 
 pub(crate) struct Renewer {
@@ -69,6 +78,8 @@ pub(crate) struct Renewer {
     cleanups: mpsc::WeakUnboundedSender<Cleanup>,
     leases: BTreeMap<SessionId, RenewedLease>,
     pending: BTreeMap<u64, Pending>,
+    /// The answers of overdue streams, each with its member and the time of its request.
+    late: SelectAll<BoxStream<'static, (Address, Moment, v1::SessionRenewResponse)>>,
     messages: u64,
     tried: Vec<Address>,
     backoff: Backoff,
@@ -98,6 +109,7 @@ impl Renewer {
             cleanups,
             leases: BTreeMap::new(),
             pending: BTreeMap::new(),
+            late: SelectAll::new(),
             messages: 0,
             tried: Vec::new(),
             backoff,
@@ -107,6 +119,7 @@ impl Renewer {
     pub(crate) async fn run(mut self) {
         loop {
             if self.leases.is_empty() {
+                self.late.clear();
                 match self.commands.recv().await {
                     Some(command) => self.handle(command),
                     None => return,
@@ -120,6 +133,7 @@ impl Renewer {
                 StreamEnd::Ended => return,
                 StreamEnd::Idle => {}
                 StreamEnd::Moved => {
+                    self.late.clear();
                     self.tried.clear();
                     self.leases.values_mut().for_each(|entry| entry.due = Instant::now());
                 }
@@ -139,7 +153,7 @@ impl Renewer {
         let next = self.dispatcher.pick(Toward::Leader, &self.tried);
         if next.is_none() {
             self.tried.clear();
-            tokio::time::sleep(self.backoff.pause()).await;
+            sleep(self.backoff.pause()).await;
         }
         next
     }
@@ -151,11 +165,6 @@ impl Renewer {
             for id in pending.ids {
                 if let Some(entry) = self.leases.get_mut(&id) {
                     entry.due = now;
-                }
-            }
-            for (id, waiter) in pending.waiting {
-                if let Some(entry) = self.leases.get_mut(&id) {
-                    entry.waiting.push(waiter);
                 }
             }
         }
@@ -170,7 +179,7 @@ impl Renewer {
             RenewerCommand::Renew(id, waiter) => {
                 if let Some(entry) = self.leases.get_mut(&id) {
                     entry.due = Instant::now();
-                    entry.waiting.push(waiter);
+                    entry.waiting.push((self.messages, waiter));
                 }
             }
             RenewerCommand::Stop(id) => {
@@ -202,10 +211,7 @@ impl Renewer {
         }
         let (sender, receiver) = mpsc::channel(16);
         self.send_due(&sender);
-        let mut answers = match self.open(address, receiver).await {
-            Ok(answers) => answers,
-            Err(trouble) => return StreamEnd::Broken(trouble),
-        };
+        let mut answers = self.open(address, receiver);
         loop {
             let full = self.next_due().is_some_and(|due| due <= Instant::now()) && !self.send_due(&sender);
             let Some(wake) = self.next_wake(full) else {
@@ -223,18 +229,20 @@ impl Renewer {
                     }
                     None => return StreamEnd::Ended,
                 },
-                answer = answers.message() => match answer {
-                    Ok(Some(answer)) => match self.dispatcher.heard(address, answer.header).await {
-                        Ok(Origin::Unproven) if answer.renewals.iter().any(|renewal| !renewal.alive) => {
-                            return StreamEnd::Broken(Trouble::member("it may belong to another cluster"));
-                        }
-                        Ok(_) => self.answered(answer),
+                answer = answers.try_next() => match answer {
+                    Ok(Some(answer)) => match check_origin(&self.dispatcher, address, &answer).await {
+                        Ok(()) => self.answered(answer),
                         Err(trouble) => return StreamEnd::Broken(trouble),
                     },
                     Ok(None) => return StreamEnd::Broken(Trouble::member("the stream of renewals ended")),
                     Err(status) => return StreamEnd::Broken(trouble_of(&status)),
                 },
                 () = self.dispatcher.moved.notified() => return StreamEnd::Moved,
+                Some((member, sent, answer)) = self.late.next() => {
+                    if check_origin(&self.dispatcher, &member, &answer).await.is_ok() {
+                        self.extend(sent, answer);
+                    }
+                }
                 permit = sender.reserve(), if full => {
                     if permit.is_err() {
                         return StreamEnd::Broken(Trouble::member("the stream of renewals ended"));
@@ -243,6 +251,7 @@ impl Renewer {
                 () = sleep_until(wake) => {
                     let now = Instant::now();
                     if self.pending.values().any(|pending| pending.answer_by <= now) {
+                        self.keep_listening(address.clone(), sender.clone(), answers);
                         return StreamEnd::Broken(Trouble::member("a renewal was not answered in time"));
                     }
                 }
@@ -250,23 +259,22 @@ impl Renewer {
         }
     }
 
-    async fn open(
-        &self,
-        address: &Address,
-        requests: mpsc::Receiver<v1::SessionRenewRequest>,
-    ) -> Result<Streaming<v1::SessionRenewResponse>, Trouble> {
+    /// Returns a stream that opens when it is first read.
+    fn open(&self, address: &Address, requests: mpsc::Receiver<v1::SessionRenewRequest>) -> Answers {
         let mut client = v1::session_client::SessionClient::new(self.dispatcher.member(address).channel());
-        let time = self
-            .pending
-            .values()
-            .map(|pending| pending.answer_by.saturating_duration_since(Instant::now()))
-            .min()
-            .unwrap_or(ANSWER_TIME_MAX);
-        match timeout(time, client.renew(ReceiverStream::new(requests))).await {
-            Ok(Ok(answers)) => Ok(answers.into_inner()),
-            Ok(Err(status)) => Err(trouble_of(&status)),
-            Err(_) => Err(Trouble::member("opening the renewal stream timed out")),
-        }
+        let opened = async move { client.renew(ReceiverStream::new(requests)).await.map(Response::into_inner) };
+        stream::once(opened).try_flatten().boxed()
+    }
+
+    /// Keeps an overdue stream open until it has answered the pending messages.
+    fn keep_listening(&mut self, address: Address, requests: Requests, answers: Answers) {
+        let sent: BTreeMap<u64, Moment> = self.pending.iter().map(|(number, one)| (*number, one.sent)).collect();
+        let late = answers.take(sent.len()).take_until(sleep(LATENESS_MAX)).filter_map(move |answer| {
+            // The member may end a stream whose requests have ended.
+            let _open = &requests;
+            ready(answer.ok().and_then(|answer| Some((address.clone(), *sent.get(&answer.request)?, answer))))
+        });
+        self.late.push(late.boxed());
     }
 
     fn next_due(&self) -> Option<Instant> {
@@ -286,7 +294,7 @@ impl Renewer {
 
     /// Sends the renewals that are due now or soon. Returns false if the stream is full; the unsent
     /// renewals then stay due.
-    fn send_due(&mut self, sender: &mpsc::Sender<v1::SessionRenewRequest>) -> bool {
+    fn send_due(&mut self, sender: &Requests) -> bool {
         self.drop_lost();
         let now = Moment::now();
         let due: Vec<SessionId> = self
@@ -301,17 +309,16 @@ impl Renewer {
                 return false;
             };
             self.messages += 1;
-            let (mut ttl_min, mut waiting) = (Duration::MAX, Vec::new());
+            let mut ttl_min = Duration::MAX;
             for id in ids {
                 let Some(entry) = self.leases.get_mut(id) else { continue };
                 let ttl = entry.lease.ttl;
                 entry.due = now.instant + renewal_period(ttl);
                 ttl_min = ttl_min.min(ttl);
-                waiting.extend(entry.waiting.drain(..).map(|waiter| (*id, waiter)));
             }
             let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
             permit.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
-            self.pending.insert(self.messages, Pending { sent: now, answer_by, ids: ids.to_vec(), waiting });
+            self.pending.insert(self.messages, Pending { sent: now, answer_by, ids: ids.to_vec() });
         }
         true
     }
@@ -322,25 +329,29 @@ impl Renewer {
         };
         self.tried.clear();
         self.backoff.reset();
-        let sent = pending.sent;
+        self.late.clear();
+        self.extend(pending.sent, answer);
+    }
+
+    /// Applies the answer to a message that was sent at `asked`.
+    fn extend(&mut self, asked: Moment, answer: v1::SessionRenewResponse) {
+        let sent = asked;
         #[cfg(madsim)]
         let sent = if ringfence_probes::plant!(RenewalFromReceipt) { Moment::now() } else { sent };
         for renewal in answer.renewals {
-            let Some(entry) = self.leases.get(&renewal.session_id) else {
+            let Some(entry) = self.leases.get_mut(&renewal.session_id) else {
                 continue;
             };
             if renewal.alive {
                 entry.lease.renewed(sent);
                 #[cfg(madsim)]
-                crate::call::report_renewal(renewal.session_id, entry.lease.ttl, pending.sent);
+                crate::call::report_renewal(renewal.session_id, entry.lease.ttl, asked);
+                for (_, waiter) in entry.waiting.extract_if(.., |(before, _)| *before < answer.request) {
+                    let _ = waiter.send(());
+                }
             } else {
                 entry.lease.end(Loss::Expired);
                 self.leases.remove(&renewal.session_id);
-            }
-        }
-        for (id, waiter) in pending.waiting {
-            if self.leases.contains_key(&id) {
-                let _ = waiter.send(());
             }
         }
     }
@@ -368,7 +379,21 @@ impl Renewer {
     }
 }
 
-fn trouble_of(status: &tonic::Status) -> Trouble {
+/// Fails unless the renewer may act on this member's answer.
+async fn check_origin(
+    dispatcher: &Arc<Dispatcher>,
+    address: &Address,
+    answer: &v1::SessionRenewResponse,
+) -> Result<(), Trouble> {
+    match dispatcher.heard(address, answer.header).await? {
+        Origin::Unproven if answer.renewals.iter().any(|renewal| !renewal.alive) => {
+            Err(Trouble::member("it may belong to another cluster"))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn trouble_of(status: &Status) -> Trouble {
     match classify(status, Subject::default()) {
         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => trouble,
         Verdict::Final(error) => Trouble::member(error.to_string()),

@@ -34,6 +34,19 @@ async fn a_session_is_renewed_although_members_die_or_hang() {
 }
 
 #[tokio::test]
+async fn a_late_answer_renews_a_session_from_when_it_was_asked_for() {
+    let (_fake, nodes) = cluster();
+    let client = client(&nodes).await;
+    let (ttl, delay) = (Duration::from_secs(60), Duration::from_secs(4));
+    let session = client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
+    for node in &nodes {
+        node.faults("renew", std::iter::repeat_n(Fault::Slow(delay), 100));
+    }
+    session.renew().await.unwrap();
+    assert!(session.is_valid() && session.remaining() < ttl - delay);
+}
+
+#[tokio::test]
 async fn a_session_that_the_cluster_ended_is_lost() {
     let (fake, nodes) = cluster();
     let client = client(&nodes).await;
