@@ -47,6 +47,7 @@ class BaseClient:
         opened = run("connect", endpoints=endpoints, timeout=timeout, **paths)
         self._settings = {**opened["settings"], "timeout": timeout}
         self._handles: dict[int, Handle] = {os.getpid(): opened["handle"]}
+        process().add_client(self)
 
     @classmethod
     def _isolated(cls, endpoint: str) -> Self:
@@ -59,12 +60,14 @@ class BaseClient:
     def _close_blocking(self) -> None:
         prepare_close(self)
         wait("close", on=self._target())
+        process().remove_client(self)
 
     def _target(self) -> Handle:
         """The native client of this process. A forked child makes its own."""
         pid = os.getpid()
         if pid not in self._handles:
             self._handles.setdefault(pid, run("connect", **self._settings)["handle"])
+            process().add_client(self)
         return self._handles[pid]
 
     def __getstate__(self) -> dict[str, object]:

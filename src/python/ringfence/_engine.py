@@ -11,7 +11,9 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
+from weakref import WeakSet
 
 from ._native import Call, Engine, Mailbox
 from .errors import ForkedError, _unwrap
@@ -71,6 +73,8 @@ class Inbox:
         # Attempts that `serve` repeats until they return True.
         self.retries: list[Callable[[], bool]] = []
         self._usual_interval: float | None = None
+        # The thread that serves this inbox holds it.
+        self.serving = _thread.allocate_lock()
 
     def receive(self) -> None:
         """Waits for the socket, then runs the callbacks of finished calls."""
@@ -83,21 +87,30 @@ class Inbox:
         for number in self.mailbox.drain():
             self.deliver(number)
 
-    def serve(self) -> None:
-        """Runs callbacks and retries for the life of the process. No exception ends this."""
+    def is_busy(self) -> bool:
+        return bool(self._calls or self.retries or self._usual_interval)
+
+    def serve(self, is_needed: Callable[[], bool] = lambda: True) -> bool:
+        """Runs callbacks and retries while they are needed. No exception ends this.
+
+        Returns False in a forked child or a killed greenlet, which must not serve again.
+        """
         while self._pid == os.getpid():
             try:
                 while self._pid == os.getpid():
+                    if not is_needed():
+                        return True
                     self._serve_once()
             except ForkedError:
                 pass
             except BaseException as error:
                 if type(error).__name__ == "GreenletExit":
-                    return
+                    return False
                 self._recover(error)
         # In a forked child, each call fails with `ForkedError`.
         for number in [*self._calls, *self._sleepers]:
             self.deliver(number)
+        return False
 
     def _serve_once(self) -> None:
         if self.retries and self._usual_interval is None:
@@ -106,6 +119,7 @@ class Inbox:
         elif not self.retries and self._usual_interval is not None:
             sys.setswitchinterval(self._usual_interval)
             self._usual_interval = None
+            return  # This may have been the last work.
         self.socket.settimeout(_RETRY_PAUSE if self.retries else None)
         with suppress(TimeoutError):
             self.receive()
@@ -164,27 +178,58 @@ class Process:
         self.exiting = False
         self._local = threading.local()
         self._waiting: dict[int, Mailbox] = {}
-        self._monitor = Inbox(self.engine)
+        # Each has its own thread, so that a slow log handler can't delay the report of a loss.
+        self._monitor, self._log = Inbox(self.engine), Inbox(self.engine)
+        self._clients: WeakSet[object] = WeakSet()
         # For all greenlets of the main thread.
         self._shared: Inbox | None = None
         self._start_real_thread = None if _threads_are_greenlets() else _thread.start_new_thread
         self.holds: set[BaseHold] = set()
+        self._log.start("log", {}, self._warn)
 
-    def start_threads(self) -> None:
-        # They are separate, so that a slow log handler can't delay the report of a loss.
-        threading.Thread(target=self._monitor.serve, name="ringfence-locks", daemon=True).start()
-        threading.Thread(target=self._run_log, name="ringfence-log", daemon=True).start()
+    def add_client(self, client: object) -> None:
+        self._clients.add(client)
+        self._start_threads()
 
-    def _run_log(self) -> None:
-        with suppress(ForkedError):
-            while message := _unwrap(self.wait("log", {})):
-                with suppress(Exception):
-                    logger().warning("%s", message)
+    def remove_client(self, client: object) -> None:
+        """The threads end once no client is open, and they have reported each lock's end."""
+        self._clients.discard(client)
+        self._monitor.mailbox.post(0)
+
+    def _needs_threads(self) -> bool:
+        return bool(self._clients) or self._monitor.is_busy()
+
+    def _start_threads(self) -> None:
+        for name, inbox in (("ringfence-locks", self._monitor), ("ringfence-log", self._log)):
+            if not inbox.serving.locked():
+                self._start_thread(partial(self._serve, inbox), name, daemon=True)
+
+    def _start_thread(self, work: Callable[[], object], name: str, daemon: bool) -> None:
+        if self._start_real_thread and _threads_are_greenlets():
+            # gevent was patched in late. The inboxes' sockets would block all greenlets.
+            self._start_real_thread(work, ())
+        else:
+            threading.Thread(target=work, name=name, daemon=daemon).start()
+
+    def _serve(self, inbox: Inbox) -> None:
+        # The check after the release finds a client that came while this thread was leaving.
+        may_serve = True
+        while may_serve and self._needs_threads() and inbox.serving.acquire(False):
+            may_serve = inbox.serve(self._needs_threads)
+            inbox.serving.release()
+        self._log.mailbox.post(0)
+
+    def _warn(self, outcome: list[Any]) -> None:
+        with suppress(Exception):
+            if message := _unwrap(outcome):
+                self._log.start("log", {}, self._warn)
+                logger().warning("%s", message)
 
     def monitor(self, operation: str, arguments: Mapping[str, object], callback: Callback) -> None:
         """Starts an operation, and passes its outcome to a callback that must not block."""
         # The monitor misses a call that finishes before it is registered.
         self._monitor.mailbox.post(self._monitor.start(operation, arguments, callback))
+        self._start_threads()
 
     def retry(self, attempt: Callable[[], bool]) -> None:
         """Repeats an attempt until it returns True. Only the monitor's callbacks may call this."""
@@ -193,11 +238,7 @@ class Process:
     def run_aside(self, report: Callable[[], object]) -> None:
         """Runs the program's code without holding up the monitor."""
         try:
-            if self._start_real_thread and _threads_are_greenlets():
-                # gevent was patched in late. A greenlet of the monitor's thread would never finish.
-                self._start_real_thread(report, ())
-            else:
-                threading.Thread(target=report, name="ringfence-lost", daemon=False).start()
+            self._start_thread(report, "ringfence-lost", daemon=False)
         except RuntimeError:
             # The system has no thread left, or Python is shutting down.
             report()
@@ -243,9 +284,7 @@ os.register_at_fork(after_in_child=_processes.clear)
 def process() -> Process:
     pid = os.getpid()
     if pid not in _processes:
-        new = Process()
-        if _processes.setdefault(pid, new) is new:
-            new.start_threads()
+        _processes.setdefault(pid, Process())
     return _processes[pid]
 
 

@@ -83,6 +83,22 @@ def test_children_reconnect_and_leave_the_parents_lock_alone(client, name, pytho
     assert client.kv.entry(name).version == 9
 
 
+def test_threads_end_with_the_last_client_and_return_with_the_next(cluster, name, python):
+    program = python("""
+        import ringfence, threading
+        for _ in range(5):
+            with ringfence.Client(timeout=180) as client, client.lock(name, ttl=1800):
+                pass
+        for thread in set(threading.enumerate()) - {threading.current_thread()}:
+            thread.join()
+        client, lost = ringfence.Client(timeout=180), threading.Event()
+        print("token", client.lock(name, ttl=1800, on_lost=lambda _: lost.set()).acquire().token)
+        lost.wait()
+    """)
+    revoke(cluster, name, program.until("token"))
+    succeeds(program)
+
+
 def test_greenlets_run_while_others_wait(cluster, name, python):
     program = python("""
         from gevent import monkey; monkey.patch_all()

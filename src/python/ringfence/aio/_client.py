@@ -13,7 +13,7 @@ from .._base import (
     listed,
     takes_lock,
 )
-from .._engine import prepare_close, run
+from .._engine import prepare_close, process, run
 from .._types import Change, Data, Holder, Leader, Seconds, to_change, to_holder, to_leader
 from ..errors import LockLostError
 from ._hold import Hold
@@ -260,6 +260,7 @@ class Client(BaseClient):
         """
         prepare_close(self)
         await wait("close", on=self._target())
+        process().remove_client(self)
 
     async def __aenter__(self) -> Self:
         return self
