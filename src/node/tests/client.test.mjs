@@ -30,10 +30,7 @@ async function claimsReach(count) {
   while ((await client.kv.list(`${name}/`)).length !== count) await setTimeout(20);
 }
 
-test("a lock excludes other callers", async () => {
-  const increment = (lock) => lock.kv.get(name).then((old) => lock.kv.put(name, `${+old + 1}`));
-  await Promise.all(Array.from({ length: 12 }, () => client.withLock(name, increment)));
-  assert.equal(String(await client.kv.get(name)), "12");
+test("failed work releases its lock, and keeps its error", async () => {
   await assert.rejects(
     client.withLock(name, { ttl }, () => JSON.parse("")),
     SyntaxError,

@@ -71,7 +71,7 @@ def java_library() -> str:
         f"-DpomFile={name}.pom",
         cwd=WORK / "release",
     )
-    sources = [HERE / "java/Driver.java", HERE / "java/Candidate.java"]
+    sources = [HERE / f"java/{name}.java" for name in ("Driver", "Candidate", "Connect")]
     return javac(maven_class_path("programs"), WORK / "classes", *sources)
 
 

@@ -32,13 +32,17 @@ from members import Members, until
 
 # No lease of this length runs out, so only the client can remove such a claim.
 LONG_TTL = 1_800_000
-# Starting programs keep a processor busy, which would starve the leases of running scenarios.
-STARTING = threading.Semaphore(2)
+# Starting programs keep the processors busy, which would starve the leases of running scenarios.
+STARTING = threading.Lock()
 
 
 def same(what: str, found: object, wanted: object) -> None:
     if found != wanted:
         raise Failed(f"{what}: found {found!r}, wanted {wanted!r}")
+
+
+def varint(number: int) -> bytes:
+    return bytes([number]) if number < 128 else bytes([number % 128 + 128]) + varint(number // 128)
 
 
 class Driver:
@@ -116,7 +120,16 @@ class Driver:
     def wait_behind_operator(self, job: str) -> None:
         self.members.take(self.name(job))
         self.send("lock", job)
-        self.tokens[job] = until(f"`{job}` waits", lambda: self.claims(job)[1:])[0]
+        self.tokens[job] = until(f"`{job}` waits", lambda: self.awaited_token(job))
+
+    def awaited_token(self, job: str) -> int | None:
+        """A client gives up a first claim whose answer is slow, so not every waiter is awaited."""
+        for claim in self.members.api("GET", f"locks/{self.name(job)}")["waiters"]:
+            # A LockAcquireRequest begins with the name and the session.
+            request = self.name(job).encode() + b"\x10" + varint(int(claim["session"], 16))
+            if request in self.members.proxy.heard:
+                return int(claim["token"])
+        return None
 
     def check(self, job: str) -> bool:
         self.send("check", job)

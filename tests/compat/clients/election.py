@@ -120,6 +120,7 @@ def compete(stage: Stage, seconds: int, clients: list[str]) -> None:
     for fault, target in itertools.cycle(FAULTS):
         until_written(database)
         same("the exit codes", {one.process.poll() for one in candidates.values()}, {None})
+        same("the members' exit codes", {one.poll() for one in members.processes.values()}, {None})
         if len(faults) == len(FAULTS) and time.monotonic() > end:
             break
         faults[f"{fault} {target}"] += 1

@@ -14,13 +14,14 @@ from functools import partial
 import builds
 import election
 import libraries
+import settings
 from cluster import Failed
 from drivers import Stage, same
 from members import output
 from scenarios import SCENARIOS
 from workshop import Unavailable, skip
 
-PARTS = ["lint", "unit", "manual", "suite", "control", "fence", "election"]
+PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election"]
 RULES = [str(number) for number in range(1, 15)]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
@@ -87,7 +88,7 @@ def clients(names: list[str]) -> dict[str, str]:
     chosen = [name for name in builds.DRIVERS if name in names] or list(builds.DRIVERS)
 
     # Compilers come first, because they would starve the leases of the scenarios.
-    results = run({f"build {name}": builds.DRIVERS[name] for name in chosen}, 3)
+    results = run({f"build {name}": builds.DRIVERS[name] for name in chosen}, len(chosen))
     commands = {one: builds.DRIVERS[one]() for one in chosen if results[f"build {one}"] == "passed"}
     ours: list[str] = [name for name in ("go", "java") if name in commands]
     busy: Tests = {}
@@ -98,6 +99,8 @@ def clients(names: list[str]) -> dict[str, str]:
         waiting["election"] = partial(play, "election", compete, {})
     if ours and "fence" in parts:
         busy["fence"] = partial(play, "fence", partial(election.fence, clients=ours), {})
+    if ours and "settings" in parts:
+        busy["settings"] = partial(play, "settings", partial(settings.check, clients=ours), {})
     for name in ours:
         for part in [part for part in PARTS[:3] if part in parts]:
             busy[f"{name}-{part}"] = partial(
@@ -114,7 +117,7 @@ def clients(names: list[str]) -> dict[str, str]:
     return results | run(busy, 3) | run(alone, 1) | run(waiting, 10)
 
 
-def bench(stage: Stage) -> None:
+def bench(stage: Stage, count: int) -> None:
     class_path = f"{builds.java_library()}:{builds.maven_class_path('jetcd')}"
     class_path = builds.javac(class_path, stage.directory, builds.HERE / "java/Versus.java")
     programs = {"Go": builds.go("versus"), "Java": ["java", "-cp", class_path, "Versus"]}
@@ -122,19 +125,19 @@ def bench(stage: Stage) -> None:
     members.proxy.addresses = members.endpoints.split(",")  # Clients reach the members directly.
     members.flags, members.disks = [], stage.directory
     members.start()
-    print("Locks and releases per second: medians of 20 alternating rounds, after 20 to warm up")
+    print(f"Locks and releases per second: medians of {count} pairs of rounds, after a warm-up")
+    variables = members.environment | members.operator
     for language, command in programs.items():
         for threads in ("1", "16"):
-            lines = output(
-                *command, threads, "40", env=members.environment | members.operator
-            ).splitlines()
-            same("the rounds", len(lines), 40)
-            ours, theirs = (
-                statistics.median(float(line.split()[side]) for line in lines[20:])
-                for side in (0, 1)
-            )
+            lines = output(*command, threads, str(count * 3 // 2), env=variables)
+            pairs = [tuple(map(float, line.split())) for line in lines.splitlines()[count // 2 :]]
+            same("the pairs", len(pairs), count)
+            # Other load changes little within a pair, so ratios are steadier than rates.
+            low, ratio, high = statistics.quantiles(ours / theirs for ours, theirs in pairs)
+            ours, theirs = map(statistics.median, zip(*pairs, strict=True))
             print(
-                f"{language:4} {threads:>2} threads: ours {ours:5.0f}, etcd's {theirs:5.0f}",
+                f"{language:4} {threads:>2} threads: ours {ours:5.0f}, etcd's {theirs:5.0f}, "
+                f"ratio {ratio:.2f} (quartiles {low:.2f} and {high:.2f})",
                 flush=True,
             )
 
@@ -149,8 +152,9 @@ def main() -> None:
             seconds = int(rest[0]) if rest else 600
             compete = partial(election.compete, seconds=seconds, clients=election.CLIENTS)
             results = [run_one("election", partial(play, "long-election", compete, {}))]
-        case ["bench"]:
-            results = [run_one("bench", partial(play, "bench", bench, {}))]
+        case ["bench", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
+            measure = partial(bench, count=max(int(rest[0]), 2) if rest else 200)
+            results = [run_one("bench", partial(play, "bench", measure, {}))]
         case _:
             sys.exit("Unknown arguments; see scripts/languages --help.")
     print(", ".join(f"{results.count(kind)} {kind}" for kind in ("passed", "failed", "skipped")))

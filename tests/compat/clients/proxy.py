@@ -26,6 +26,8 @@ class Proxy:
         self.tasks: set[object] = set()
         self.traps: dict[bytes, int] = {}
         self.trapped = 0
+        # All that the clients have sent.
+        self.heard = bytearray()
         self.servers = [
             asyncio.run_coroutine_threadsafe(self.listen(port), LOOP).result() for port in ports
         ]
@@ -98,6 +100,7 @@ class Proxy:
         with contextlib.suppress(OSError):
             while data := await requests.read(1 << 16):
                 await self.requests.wait()
+                self.heard += data
                 if self.springs(data):
                     client.transport.abort()
                     await self.late.wait()

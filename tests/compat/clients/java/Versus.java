@@ -49,7 +49,7 @@ final class Versus {
           pool.submit(
               () -> {
                 int done = 0;
-                for (; System.nanoTime() - begun < 500_000_000; done++) {
+                for (; done == 0 || System.nanoTime() - begun < 100_000_000; done++) {
                   cycle.run(name);
                 }
                 return done;

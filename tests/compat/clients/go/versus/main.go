@@ -48,8 +48,9 @@ func rate(threads int, cycle func(name string)) float64 {
 	begun := time.Now()
 	for thread := range threads {
 		group.Go(func() {
-			for ; time.Since(begun) < time.Second/2; cycles.Add(1) {
+			for goesOn := true; goesOn; goesOn = time.Since(begun) < time.Second/10 {
 				cycle(fmt.Sprint("bench-", thread))
+				cycles.Add(1)
 			}
 		})
 	}
