@@ -113,6 +113,10 @@ class Members:
         time.sleep(seconds)
         self.processes[member].send_signal(signal.SIGCONT)
 
+    def until_caught_up(self, member: int) -> None:
+        """A member answers a fresh read only when it follows the leader and has its entries."""
+        until("the member is back", lambda: self.request(member, "GET", "/v1/locks/any")[0] == 200)
+
     def request(self, member: int, method: str, path: str) -> tuple[int, bytes]:
         address = f"127.0.0.1:{self.ports[member]}"
         connection = http.client.HTTPConnection(address, timeout=PATIENCE_S)

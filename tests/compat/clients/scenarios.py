@@ -109,6 +109,8 @@ def hung_member(stage: Stage) -> None:
     leader = members.leader()
     for member in sorted(members.all, key=lambda member: member != leader):
         members.hang(member, SURVIVING_TTL_S)
+        # Otherwise the next hang would leave no majority.
+        members.until_caught_up(member)
         stage.each(lambda one: one.still_holds(*BOTH))
 
 
