@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_consensus::Membership;
-use ringfence_core::{Command, levels::LEVEL_INSTANCE};
+use ringfence_core::{Command, Revision, levels::LEVEL_INSTANCE};
 use ringfence_replica::{Replica, Stopping};
 use tokio::time::{Instant, sleep};
 
@@ -29,12 +29,13 @@ const INSTANCE_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Returns the task that raises the level. In a new cluster, the task holds back clients' writes
 /// until the instance id is set. `never_ran` lists the founding members whose answers a new cluster
-/// doesn't wait for.
+/// doesn't wait for. A new cluster starts at `first_revision`, if that is given.
 pub fn run(
     node: Arc<dyn Membership>,
     replica: Arc<Replica>,
     proposer: Proposer,
     never_ran: BTreeSet<u64>,
+    first_revision: Option<Revision>,
     stopping: Stopping,
 ) -> impl Future<Output = ()> {
     let opening = proposer.hold_writes();
@@ -46,7 +47,7 @@ pub fn run(
         tokio::select! {
             biased;
             () = stopping.wait() => opening.stop(),
-            _ = futures::future::join(opens, raise(&*node, &replica, &proposer, &never_ran)) => {}
+            _ = futures::future::join(opens, raise(&*node, &replica, &proposer, &never_ran, first_revision)) => {}
         }
     }
 }
@@ -69,7 +70,13 @@ async fn await_instance(node: &dyn Membership, replica: &Replica) {
     }
 }
 
-async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, never_ran: &BTreeSet<u64>) {
+async fn raise(
+    node: &dyn Membership,
+    replica: &Replica,
+    proposer: &Proposer,
+    never_ran: &BTreeSet<u64>,
+    first_revision: Option<Revision>,
+) {
     let mut seen = node.leadership();
     loop {
         tokio::select! {
@@ -89,6 +96,7 @@ async fn raise(node: &dyn Membership, replica: &Replica, proposer: &Proposer, ne
         let (mut requests, mut reached) = (Vec::new(), level);
         if common.max(level) >= LEVEL_INSTANCE && replica.instance() == 0 {
             requests.push(Command::SetInstance { instance: rand::random_range(1..=u64::MAX) }.into());
+            requests.extend(first_revision.filter(|_| level == 0).map(|to| Command::AdvanceRevision { to }.into()));
             reached = level.max(LEVEL_INSTANCE);
         }
         if common > reached {

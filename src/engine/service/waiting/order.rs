@@ -8,6 +8,8 @@
 //! **The first waiter moves to the back if a later waiter has a higher priority.** After at most
 //! one move per waiter, the candidate with the highest priority is next in line.
 
+use std::time::Duration;
+
 use ringfence_core::{
     ATTEMPT_DRAWN, Claim, ClaimView, Command, Refusal, Reply, Request, State, levels::LEVEL_CALLS, query::Queue,
 };
@@ -15,6 +17,7 @@ use ringfence_proto::claims::{self, priority_of};
 
 use crate::{
     proposer::Replies,
+    watch::Probation,
     withdrawals::{call_claims, release_of},
 };
 
@@ -57,15 +60,22 @@ pub(super) fn are_consecutive(views: &[ClaimView]) -> bool {
     views.iter().zip(views.iter().skip(1)).all(|(before, after)| before.token + 1 == after.token)
 }
 
-/// Whether this claim is the first waiter, and one of the next waiters has a higher priority.
-pub(super) fn is_outranked(state: &State, claim: &ClaimView, priority: u16) -> Result<bool, Refusal> {
+/// If this claim is the first waiter, and one of the next waiters has a higher priority, returns
+/// the time until that priority counts.
+pub(super) fn outranked_in(
+    state: &State,
+    probation: &Probation,
+    claim: &ClaimView,
+    priority: u16,
+) -> Result<Option<Duration>, Refusal> {
     let waiters = |limit| state.read(&Queue { name: claim.name.clone(), limit }).map(|queue| queue.waiters);
     // Every waiter runs this check after each change. So return early unless this is the first
     // waiter, before reading the longer list.
     if waiters(1)?.first().is_none_or(|first| first.token != claim.token) {
-        return Ok(false);
+        return Ok(None);
     }
-    Ok(waiters(1 + RIVALS_MAX)?.iter().any(|rival| priority_of(&rival.suffix) > Some(priority)))
+    let better = waiters(1 + RIVALS_MAX)?.into_iter().filter(|rival| priority_of(&rival.suffix) > Some(priority));
+    Ok(better.map(|rival| probation.left(&rival)).min())
 }
 
 /// Builds the requests that move these claims to the back, and then report them. The claims keep

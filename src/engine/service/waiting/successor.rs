@@ -55,6 +55,11 @@ pub(crate) async fn successor(
             rivals.signal.raised().await;
             continue;
         };
+        let pause = service.member().hub.probation.left(&rival);
+        if !pause.is_zero() {
+            rivals.signal.raised_within(pause).await;
+            continue;
+        }
         tokio::select! {
             biased;
             replaced = rivals.replaced(&rival) => replaced?,

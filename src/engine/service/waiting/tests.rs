@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringfence_consensus::ProposeError;
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, SessionId, Token, Which, levels::LEVEL_CALLS,
-    query::Queue,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Entry, Mode, OpenSession, Refusal, SessionId, Token, Which,
+    levels::LEVEL_CALLS, query::Queue,
 };
 use tokio::{
     task::JoinHandle,
@@ -19,7 +19,7 @@ use crate::{
         Principal,
         tests::{apply, enforce, rule, service},
     },
-    proposer::fake::FakeCluster,
+    proposer::{fake::FakeCluster, wall_ms},
     reader::ReadError,
 };
 
@@ -54,6 +54,20 @@ impl Queues {
     fn release(&self, name: &'static str, session: u64) {
         let which = Which::Token(self.token(name, session));
         apply(&self.cluster, vec![Command::Release { name: name.into(), session: SessionId(session), which }]);
+    }
+
+    /// Lets session 5 lead `e` with priority 9, for a term of this length that ends now.
+    fn favourite_leads(&self, length: Duration) {
+        let apply_at = |wall_ms, command: Command| {
+            self.cluster.fake.apply(&Entry { wall_ms, requests: vec![command.into()], ..Entry::default() });
+        };
+        // Entries from the future have no age, so the test's own speed doesn't shorten a pause.
+        let now = wall_ms() + 3_600_000;
+        apply_at(now - length.as_millis() as u64, Command::Claim(candidate(5, 9, 1).remove(0)));
+        apply_at(
+            now,
+            Command::Release { name: "e".into(), session: SessionId(5), which: Which::Token(self.token("e", 5)) },
+        );
     }
 
     fn ask(&self, claims: Vec<Claim>) -> Waiting {
@@ -269,4 +283,31 @@ async fn a_successor_must_outrank_the_leader_for_the_whole_time() {
     queues.release("e", 1);
     let stale = queues.service.await_successor("e".into(), token, after).await;
     assert_eq!(stale, Err(Refusal::TokenStale { token }.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn short_terms_delay_the_next_hand_over_more_and_more() {
+    for (terms_s, pause_s) in [(&[1][..], 0), (&[1; 2], 10), (&[1; 4], 40), (&[1; 40], 900), (&[1, 1, 1, 60], 0)] {
+        let (queues, began) = (Queues::new(), tokio::time::Instant::now());
+        for term_s in terms_s {
+            queues.favourite_leads(Duration::from_secs(*term_s));
+        }
+        queues.put([candidate(1, 1, 1), candidate(2, 9, 1)].concat());
+        queues.service.await_successor("e".into(), queues.token("e", 1), Duration::ZERO).await.unwrap();
+        assert_eq!(began.elapsed().as_secs(), pause_s, "after {terms_s:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_steps_back_only_after_the_pause() {
+    let queues = Queues::new();
+    queues.favourite_leads(Duration::ZERO);
+    queues.favourite_leads(Duration::ZERO);
+    queues.put(set(&["e"], 1, 1));
+    let _healthy = queues.ask(candidate(2, 1, 1));
+    queues.reach("e", &[1, 2]).await;
+    queues.put(candidate(3, 9, 1));
+    sleep(Duration::from_secs(9)).await;
+    queues.reach("e", &[1, 2, 3]).await;
+    queues.reach("e", &[1, 3, 2]).await;
 }

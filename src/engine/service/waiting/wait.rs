@@ -171,7 +171,8 @@ impl Wait<'_> {
             match found? {
                 Place::Granted(views) => return Ok(views),
                 Place::Waiting => any_raised(&mut signals).await,
-                Place::Outranked => {
+                Place::OutrankedIn(time) if !time.is_zero() => signals[0].raised_within(time).await,
+                Place::OutrankedIn(_) => {
                     views = self.requeue(views).await?;
                     member.replica.wait_revision(newest_token(&views)).await;
                 }
@@ -265,7 +266,7 @@ impl Drop for Wait<'_> {
 enum Place {
     Granted(Vec<ClaimView>),
     Waiting,
-    Outranked,
+    OutrankedIn(Duration),
 }
 
 fn find_place(member: &Member, claims: &[Claim], views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
@@ -288,10 +289,8 @@ fn find_place(member: &Member, claims: &[Claim], views: &[ClaimView], priority: 
     if all_own(&found) {
         return Ok(Place::Granted(found));
     }
-    Ok(match found.first().zip(priority) {
-        Some((claim, priority)) if order::is_outranked(&state, claim, priority)? => Place::Outranked,
-        _ => Place::Waiting,
-    })
+    let Some((claim, priority)) = found.first().zip(priority) else { return Ok(Place::Waiting) };
+    Ok(order::outranked_in(&state, &member.hub.probation, claim, priority)?.map_or(Place::Waiting, Place::OutrankedIn))
 }
 
 async fn any_raised(signals: &mut [Signal]) {

@@ -15,6 +15,7 @@ use super::{
     feed::{Feed, Filter, change_bytes},
     index::Index,
     mailbox::Mailbox,
+    probation::Probation,
     signals::{Signal, Signals},
 };
 
@@ -42,6 +43,7 @@ pub struct Hub {
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
+    pub(crate) probation: Probation,
     /// The revision of the access rules for which watches and waiters were last woken.
     rules: AtomicU64,
 }
@@ -51,6 +53,8 @@ struct Feeds {
     ids: u64,
     /// The newest revision whose changes were published to the live feeds.
     published: Revision,
+    /// The cluster's first revision, if this member has applied its founding.
+    first: Revision,
     /// The delete events of the newest compacted revision. `None` if this member has installed a
     /// snapshot since that revision was compacted.
     compacted: Option<Arc<Change>>,
@@ -67,6 +71,7 @@ impl Hub {
             claims: Signals::default(),
             queues: Signals::default(),
             queue_orders: Signals::default(),
+            probation: Probation::default(),
             rules: AtomicU64::default(),
         });
         replica.observe(Arc::new(HubObserver(Arc::downgrade(&hub))));
@@ -118,6 +123,13 @@ impl Hub {
         self.feeds.lock().compacted.clone().filter(|change| change.revision == compacted)
     }
 
+    /// Returns the revision before the cluster's first one, if `start` belongs to an earlier
+    /// `--dev` server. A small `start` doesn't: it asks for the whole history.
+    pub(super) fn founded_after(&self, start: Revision) -> Option<Revision> {
+        let first = self.feeds.lock().first;
+        (u64::from(u32::MAX)..first).contains(&start).then(|| first - 1)
+    }
+
     /// How many watches there are.
     pub fn watches(&self) -> usize {
         self.feeds.lock().index.len()
@@ -136,6 +148,9 @@ impl Hub {
                     });
                 }
             }
+            if feeds.published == 0 && outcome.level.is_some() {
+                feeds.first = outcome.revision;
+            }
             // Advance even over revisions without changes. `max` is needed because an entry without
             // state commands reports no revision.
             feeds.published = feeds.published.max(outcome.revision);
@@ -143,6 +158,7 @@ impl Hub {
                 feeds.compacted.clone_from(&outcome.compacted);
             }
         }
+        self.probation.observe(outcome);
         for grant in outcome.granted.iter().chain(&outcome.ended) {
             #[cfg(madsim)]
             ringfence_probes::plant!(ExpiryWakesNobody if !outcome.expired.is_empty() => break);

@@ -16,11 +16,13 @@ mod hub;
 mod index;
 mod mailbox;
 mod pause;
+mod probation;
 mod signals;
 #[cfg(test)]
 mod tests;
 mod watching;
 
+pub(crate) use self::probation::Probation;
 pub use self::{
     backlog::{Backlog, Delivery, Portion, TooLarge, Wording},
     feed::{Filter, WATCH_BUFFER_BYTES_MAX},

@@ -8,6 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -74,6 +75,11 @@ pub struct Signal {
 }
 
 impl Signal {
+    /// Like [`Signal::raised`], but waits at most `time`.
+    pub(crate) async fn raised_within(&mut self, time: Duration) {
+        let _ = tokio::time::timeout(time, self.raised()).await;
+    }
+
     /// Waits until the signal is raised. Returns at once if it was raised since the previous call,
     /// or since the listener was created. Several raises count as one. Cancel safe.
     pub async fn raised(&mut self) {

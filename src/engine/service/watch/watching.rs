@@ -219,6 +219,9 @@ impl Watching {
 
     fn history(&mut self) -> Step {
         let from = self.feed.position().next;
+        if let Some(compacted) = self.hub.founded_after(from) {
+            return self.overtaken(compacted);
+        }
         let newest = self.hub.replica.revision();
         let changes = Changes { from, bytes_max: MESSAGE_BYTES, before: self.wants_prev() };
         match self.hub.replica.read(&changes) {

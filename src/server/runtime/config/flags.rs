@@ -114,12 +114,21 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
         found_alone(&mut values);
     }
     let mut settings = Settings::from_values(&values)?;
+    settings.first_revision = dev.then(revision_of_now);
     if temporary.is_some() {
         // A member with fresh temporary data can't belong to an existing cluster, so don't wait for
         // one.
         settings.node.listens_before_founding = Duration::ZERO;
     }
     Ok(Loaded { settings, values, temporary, chosen })
+}
+
+/// Returns a revision above those of earlier `--dev` servers, whose tokens a developer's database
+/// may still store. It grows by 100 000 a second from 2024 on: faster than a member writes, and
+/// within the 14 digits that Lua prints. The web page knows an unused cluster by the round number.
+fn revision_of_now() -> u64 {
+    let since = std::time::UNIX_EPOCH + Duration::from_secs(1_704_067_200);
+    (since.elapsed().unwrap_or_default().as_millis() as u64 / 10 + 1) * 1000
 }
 
 /// Adds the defaults of `--dev`, which every other source overrides.

@@ -34,6 +34,8 @@ pub struct Settings {
     pub cluster: String,
     /// The raft node's settings: its identity, data location and peer communication.
     pub node: NodeSettings,
+    /// The revision at which a new cluster starts. Only `--dev` sets it.
+    pub first_revision: Option<u64>,
     /// Where to listen for clients.
     pub client_listen: SocketAddr,
     /// The client port's TLS files, if it uses TLS. Ignored in simulation.
@@ -100,6 +102,7 @@ impl Settings {
         Self {
             cluster: cluster.to_owned(),
             node,
+            first_revision: None,
             client_listen,
             client_tls: None,
             jwt: None,

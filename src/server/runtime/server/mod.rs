@@ -257,8 +257,10 @@ impl Server {
         };
         slot.set(account.clone());
         if settings.node.level > 0 {
-            let never_ran = settings.node.found_without.clone();
-            tokio::spawn(levels::run(shared.clone(), replica.clone(), proposer.clone(), never_ran, stopping.clone()));
+            let (never_ran, first) = (settings.node.found_without.clone(), settings.first_revision);
+            let raise =
+                levels::run(shared.clone(), replica.clone(), proposer.clone(), never_ran, first, stopping.clone());
+            tokio::spawn(raise);
         }
 
         let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());

@@ -21,7 +21,9 @@ const ticked = new Set();
 
 /** @param {Overview} overview */
 export function applies({ cluster, counts, problems }) {
-  isOpen ??= cluster.revision <= 1 && counts.locks + counts.keys === 0;
+  // A server of `--dev` starts at a large, round revision.
+  const isUnused = cluster.revision <= 1 || (cluster.revision > 1e12 && cluster.revision % 1000 === 0);
+  isOpen ??= isUnused && counts.locks + counts.keys === 0;
   if (counts.locks + counts.keys > TRIAL_SIZE) isOpen = false;
   return isOpen && isAdmin() && problems.every(({ severity }) => severity === "notice");
 }
