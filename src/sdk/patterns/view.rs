@@ -1,7 +1,7 @@
 //! A typed copy of a prefix, kept current by one watch.
 //!
 //! Invariant: the contents equal the cluster's state at the view's revision, and that revision
-//! never decreases.
+//! decreases only if the cluster was replaced or rolled back.
 
 use std::{
     collections::BTreeMap,
@@ -43,6 +43,7 @@ pub struct View<T> {
 }
 
 struct Shared<T> {
+    client: Client,
     contents: RwLock<Contents<T>>,
     status: watch::Sender<Status>,
     changes: watch::Sender<()>,
@@ -53,11 +54,15 @@ struct Shared<T> {
 struct Status {
     /// `None` before the first snapshot.
     revision: Option<Revision>,
+    /// The value of [`Client::cluster_changes`] to which the revision belongs.
+    cluster: u64,
     heard: Instant,
     error: Option<Error>,
 }
 
 struct Contents<T> {
+    /// A key keeps its value if the next one is unreadable.
+    keeps_last: bool,
     revision: Revision,
     values: BTreeMap<String, Arc<T>>,
     unreadable: BTreeMap<Vec<u8>, String>,
@@ -90,7 +95,17 @@ impl<T: Send + Sync + 'static> View<T> {
         prefix: impl Into<String>,
         decode: impl Fn(&KeyValue) -> Result<T, E> + Send + Sync + 'static,
     ) -> Self {
-        Self::launch(client, prefix.into(), decode, true)
+        Self::launch(client, prefix.into(), decode, true, false)
+    }
+
+    /// Like [`View::start`], but a key keeps its last good value while `decode` fails for its
+    /// present one. [`View::unreadable`] still lists the key. Wait with [`View::loaded`].
+    pub fn start_keeping_last<E: Display>(
+        client: &Client,
+        prefix: impl Into<String>,
+        decode: impl Fn(&KeyValue) -> Result<T, E> + Send + Sync + 'static,
+    ) -> Self {
+        Self::launch(client, prefix.into(), decode, true, true)
     }
 
     /// Starts a view. If `keeps_contact` is false, the view skips its once-a-second quorum read, so
@@ -100,23 +115,24 @@ impl<T: Send + Sync + 'static> View<T> {
         prefix: String,
         decode: impl Fn(&KeyValue) -> Result<T, E> + Send + Sync + 'static,
         keeps_contact: bool,
+        keeps_last: bool,
     ) -> Self {
         let (sender, changes) = watch::channel(());
         let shared = Arc::new(Shared {
-            contents: RwLock::new(Contents::empty()),
-            status: watch::channel(Status { revision: None, heard: Instant::now(), error: None }).0,
+            client: client.clone(),
+            contents: RwLock::new(Contents::empty(keeps_last)),
+            status: watch::channel(Status { revision: None, cluster: 0, heard: Instant::now(), error: None }).0,
             changes: sender,
             wants_progress: Notify::new(),
             contact: Contact::default(),
         });
         let updater = Updater {
-            client: client.clone(),
             prefix,
             decode: Box::new(move |kv| decode(kv).map_err(|error| error.to_string())),
             shared: shared.clone(),
         };
         let task = Task::spawn(async move {
-            let contact = keeps_contact.then(|| updater.shared.contact.keep(&updater.client, &updater.prefix));
+            let contact = keeps_contact.then(|| updater.shared.contact.keep(&updater.shared.client, &updater.prefix));
             join(updater.run(), OptionFuture::from(contact)).await;
         });
         Self { shared, changes, _task: Arc::new(task) }
@@ -191,12 +207,14 @@ impl<T> View<T> {
     }
 
     /// Waits until the view has reached a revision. The revision may come from a write outside the
-    /// prefix. Keeps waiting during an outage. Cancel safe.
+    /// prefix. Keeps waiting during an outage. If the cluster is replaced meanwhile, returns once
+    /// the view shows the new one. Cancel safe.
     pub async fn wait_for(&self, revision: Revision) {
+        let wanted = (self.shared.client.cluster_changes(), Some(revision));
         let mut patience = Duration::from_millis(2);
         // Request progress repeatedly, because the member may not have reached the revision when it
         // is first asked.
-        while timeout(patience, self.until(|status| status.revision >= Some(revision))).await.is_err() {
+        while timeout(patience, self.until(|status| (status.cluster, status.revision) >= wanted)).await.is_err() {
             self.shared.wants_progress.notify_one();
             patience = (patience * 2).min(HEARTBEAT);
         }
@@ -238,8 +256,18 @@ impl<T> fmt::Debug for View<T> {
 }
 
 impl<T> Contents<T> {
-    fn empty() -> Self {
-        Self { revision: 0, values: BTreeMap::new(), unreadable: BTreeMap::new() }
+    fn empty(keeps_last: bool) -> Self {
+        Self { keeps_last, revision: 0, values: BTreeMap::new(), unreadable: BTreeMap::new() }
+    }
+
+    /// Replaces the contents with those of a new snapshot, which gets the old ones.
+    fn swap(&mut self, next: &mut Self) {
+        mem::swap(self, next);
+        for key in self.unreadable.keys().filter(|_| self.keeps_last) {
+            if let Some((key, last)) = str::from_utf8(key).ok().and_then(|key| next.values.remove_entry(key)) {
+                self.values.entry(key).or_insert(last);
+            }
+        }
     }
 
     fn apply(&mut self, revision: Revision, changes: Vec<Change<T>>) {
@@ -247,7 +275,7 @@ impl<T> Contents<T> {
         for (key, value) in changes {
             self.unreadable.remove(&key);
             let text = str::from_utf8(&key).ok();
-            if let Some(text) = text {
+            if let Some(text) = text.filter(|_| value.is_none() || !self.keeps_last) {
                 self.values.remove(text);
             }
             match (text, value) {
@@ -262,7 +290,6 @@ impl<T> Contents<T> {
 
 /// The task behind a view.
 struct Updater<T> {
-    client: Client,
     prefix: String,
     decode: Decode<T>,
     shared: Arc<Shared<T>>,
@@ -280,9 +307,16 @@ impl<T> Updater<T> {
         }
     }
 
+    /// Returns the client's cluster, and that cluster's present revision.
+    async fn present(&self) -> Result<(u64, Revision)> {
+        let (client, count) = (&self.shared.client, GetOptions::prefix(&self.prefix).count_only());
+        Ok((client.cluster_changes(), client.kv().get_with(count).await?.revision))
+    }
+
     async fn follow(&self) -> Result<Infallible> {
-        let present = self.client.kv().get_with(GetOptions::prefix(&self.prefix).count_only()).await?.revision;
-        let mut watcher = self.client.watch(WatchOptions::prefix(&self.prefix).snapshot().progress(HEARTBEAT)).await?;
+        let client = &self.shared.client;
+        let (mut cluster, mut needed) = self.present().await?;
+        let mut watcher = client.watch(WatchOptions::prefix(&self.prefix).snapshot().progress(HEARTBEAT)).await?;
         // Holds a new snapshot until it is complete. A snapshot from a lagging member also stays
         // here until its revision has caught up with the view's current contents.
         let mut staged: Option<Contents<T>> = None;
@@ -296,7 +330,10 @@ impl<T> Updater<T> {
                 }
             };
             if matches!(item, WatchItem::Snapshot { first: true, .. }) {
-                staged = Some(Contents::empty());
+                if cluster != client.cluster_changes() {
+                    (cluster, needed) = self.present().await?;
+                }
+                staged = Some(Contents::empty(self.shared.contents.read().keeps_last));
                 #[cfg(madsim)]
                 ringfence_probes::plant!(ViewHalfNew => staged = None);
             }
@@ -304,18 +341,17 @@ impl<T> Updater<T> {
             let Some(next) = &mut staged else {
                 let changed = !changes.is_empty();
                 self.shared.contents.write().apply(revision, changes);
-                self.publish(changed);
+                needed = self.publish(cluster, changed);
                 continue;
             };
             next.apply(revision, changes);
             if matches!(item, WatchItem::Snapshot { complete: false, .. }) {
                 continue;
             }
-            let needed = present.max(self.shared.contents.read().revision);
             if next.revision >= needed {
-                mem::swap(&mut *self.shared.contents.write(), next);
+                self.shared.contents.write().swap(next);
                 staged = None;
-                self.publish(true);
+                needed = self.publish(cluster, true);
             } else if !matches!(item, WatchItem::Events(_)) {
                 sleep(Duration::from_millis(20)).await;
                 watcher.request_progress();
@@ -344,11 +380,18 @@ impl<T> Updater<T> {
         (kv.key.get(self.prefix.len()..).unwrap_or_default().to_vec(), (kind == EventKind::Put).then(decode))
     }
 
-    fn publish(&self, changed: bool) {
-        let revision = Some(self.shared.contents.read().revision);
-        self.shared.status.send_replace(Status { revision, heard: Instant::now(), error: None });
+    /// Returns the published revision.
+    fn publish(&self, cluster: u64, changed: bool) -> Revision {
+        let revision = self.shared.contents.read().revision;
+        self.shared.status.send_replace(Status {
+            revision: Some(revision),
+            cluster,
+            heard: Instant::now(),
+            error: None,
+        });
         if changed {
             self.shared.changes.send_replace(());
         }
+        revision
     }
 }

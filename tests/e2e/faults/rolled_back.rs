@@ -8,6 +8,7 @@ use ringfence_harness::{
     TestCluster,
     wait::{until, within},
 };
+use ringfence_patterns::View;
 
 /// Saves the only member's volume, as a storage system's snapshot would.
 async fn save_volume(cluster: &TestCluster) {
@@ -103,6 +104,27 @@ async fn a_watch_notices_a_rollback_after_the_cluster_has_passed_its_position_ag
     cluster.node(1).spawn().unwrap();
     std::thread::scope(|scope| scope.spawn(|| runtime().block_on(put(&cluster, "new", 6))).join().unwrap());
     assert_eq!(snapshot(&mut state).await, ["new"]);
+}
+
+#[tokio::test]
+async fn a_view_follows_a_rollback_and_keeps_its_last_good_value() {
+    let cluster = TestCluster::of(TestCluster::steady(1)).await;
+    put(&cluster, "1,", 1).await;
+    save_volume(&cluster).await;
+    put(&cluster, "2", 10).await;
+    let client = cluster.client().await;
+    let view = View::<u64>::start_keeping_last(&client, "", |kv| serde_json::from_slice(&kv.value));
+    view.loaded().await.unwrap();
+    roll_back(&cluster).await;
+    cluster.revive(1).await;
+    until("the saved state", async || view.unreadable().pop().ok_or("not yet")).await;
+    assert_eq!(view.get("k").as_deref(), Some(&2));
+    for (value, unreadable) in [("3", 0), ("4,", 1)] {
+        within("the write", view.wait_for(client.kv().put("k", value).await.unwrap().revision)).await;
+        assert_eq!((view.get("k").as_deref(), view.unreadable().len()), (Some(&3), unreadable));
+    }
+    within("the deletion", view.wait_for(client.kv().delete("k").await.unwrap().revision)).await;
+    assert!(view.is_empty());
 }
 
 #[tokio::test]

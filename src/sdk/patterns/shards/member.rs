@@ -112,7 +112,7 @@ impl Member {
         let session = client.open_session(session.clone()).await?;
         self.fix_count().await?;
         let decoder = keys.clone();
-        let view = View::launch(client, keys.prefix().to_owned(), move |kv| decoder.entry_in(kv), false);
+        let view = View::launch(client, keys.prefix().to_owned(), move |kv| decoder.entry_in(kv), false, false);
         view.loaded().await?;
         let membership = self.enlist(&session).await?;
         self.status.send_replace(Status { joined: true, ..Status::default() });
