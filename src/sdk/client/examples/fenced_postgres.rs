@@ -6,7 +6,7 @@ mod shared;
 
 use std::error::Error;
 
-use ringfence_client::{Client, fence};
+use ringfence_client::{Client, fence::Database};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // On an error, dropping the transaction rolls it back.
     let transaction = database.transaction().await?;
-    transaction.execute(fence::POSTGRES_CHECK, &[&"orders", &i64::try_from(guard.token())?]).await?;
+    guard.fence(async |sql| transaction.batch_execute(&sql).await, Database::Postgres).await?;
     transaction.execute("UPDATE orders SET state = 'shipped' WHERE id = 7", &[]).await?;
     transaction.commit().await?;
 
