@@ -1,5 +1,6 @@
 // The client.
 
+import { decorator, type LockDecorator, type LockName } from "./decorator";
 import { Election } from "./election";
 import { call, engine, run, type Handle } from "./engine";
 import { Kv } from "./kv";
@@ -29,6 +30,8 @@ import {
 import { follow, toChange, type Change, type NativeChange } from "./streams";
 import { openView, type View, type ViewOptions } from "./view";
 
+export type { LockDecorator };
+
 /** A holder of a lock. */
 export interface Holder {
   /** Describes its session. */
@@ -40,16 +43,6 @@ export interface Holder {
   shared: boolean;
   /** The time of the grant, by the leader's clock. */
   since: Date;
-}
-
-/** Wraps a function, or decorates an `async` method. */
-export interface LockDecorator {
-  <This, Args extends unknown[], T>(
-    work: (this: This, ...args: Args) => T | PromiseLike<T>,
-    context?: unknown,
-  ): (this: This, ...args: Args) => Promise<T>;
-  /** With TypeScript's `experimentalDecorators`. */
-  (prototype: object, name: string | symbol, descriptor: PropertyDescriptor): void;
 }
 
 interface Connected {
@@ -105,21 +98,13 @@ export class Client {
     return acquireAll(this.on, names, options);
   }
 
-  /** Returns a decorator: each call of the function that it wraps runs under this lock. */
-  locked(name: Data, options: LockOptions = {}): LockDecorator {
+  /**
+   * Returns a decorator: each call of the function that it wraps runs under this lock. `name` may
+   * be a function, which gets the call's `this` and arguments.
+   */
+  locked(name: LockName, options: LockOptions = {}): LockDecorator {
     checked(options);
-    const withLock = (work: () => unknown) => this.withLock(name, options, work);
-    return ((first: unknown, _context?: unknown, descriptor?: PropertyDescriptor) => {
-      const work = descriptor ? descriptor.value : first;
-      if (typeof work !== "function" || /Generator/.test(work[Symbol.toStringTag])) {
-        throw new TypeError("`locked` wraps a function or method that isn't a generator");
-      }
-      function locked(this: unknown, ...args: unknown[]) {
-        return withLock(() => work.apply(this, args));
-      }
-      Object.defineProperty(locked, "name", { value: work.name });
-      return descriptor ? { ...descriptor, value: locked } : locked;
-    }) as LockDecorator;
+    return decorator(name, (name, work) => this.withLock(name, options, work));
   }
 
   /** Returns the holders of a lock, oldest first and 1000 at most. Empty if it is free. */

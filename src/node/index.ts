@@ -4,9 +4,10 @@
 /// <reference types="node" preserve="true" />
 
 export { Client, type Holder, type LockDecorator } from "./client";
+export type { LockName } from "./decorator";
 export type { Election, Leader, Term } from "./election";
 export * from "./errors";
-export type { Connection, Database } from "./fenced";
+export type { Connection, Database, Execute } from "./fenced";
 export type { Entry, Key, Kv, PutResult, Txn, TxnResult } from "./kv";
 export type { Lock, Locks, Session } from "./locks";
 export type {

@@ -3,7 +3,7 @@
 import { addAbortListener, getEventListeners, setMaxListeners } from "node:events";
 import { call, engine, exitHooks, inBackground, unwrap, type Handle } from "./engine";
 import { LockLostError, SessionLostError } from "./errors";
-import { fenced, type Connection, type Database } from "./fenced";
+import { fence, fenced, type Connection, type Database, type Execute } from "./fenced";
 import { Kv } from "./kv";
 import { warnIfNested, within, type Claim } from "./nesting";
 import {
@@ -76,6 +76,11 @@ exitHooks.push(() => {
   }
 });
 
+/** Rethrows any error but the one that tells a leader to stop while it can still write. */
+function allowHandOver(error: unknown): void {
+  if (!(error instanceof LockLostError && error.code === "handed_over")) throw error;
+}
+
 /** For the package's own use. */
 export let entryOf: (hold: Hold) => Entry;
 
@@ -111,7 +116,7 @@ abstract class Hold {
     entries.set(handle, this.#entry);
     setMaxListeners(Infinity, controller.signal);
     const listener = stop && addAbortListener(stop, () => controller.abort(stop.reason));
-    void inBackground("ended", { on: handle })
+    void inBackground("stopping", { on: handle })
       .catch((loss: unknown) => controller.abort(loss))
       .then(async () => {
         listener?.[Symbol.dispose]();
@@ -139,7 +144,7 @@ abstract class Hold {
 
   /** Keys whose writes take effect once, and only while this is held. */
   get kv(): Kv {
-    this.check();
+    this.checkOwned();
     return new Kv(this.grant.handle);
   }
 
@@ -154,6 +159,15 @@ abstract class Hold {
     await call("sleep", { on: this.grant.handle, duration }, this.#entry.controller.signal);
   }
 
+  /** As `check`, but passes during a hand-over. */
+  protected checkOwned(): void {
+    try {
+      this.check();
+    } catch (error) {
+      allowHandOver(error);
+    }
+  }
+
   protected async end(): Promise<void> {
     if (this instanceof Session) prepareClose(this.grant.handle, "its session was closed");
     if (this.held) this.#entry.isReleased = true;
@@ -163,7 +177,7 @@ abstract class Hold {
     } catch (reason) {
       this.#entry.controller.abort(reason);
     }
-    await call("released", { on: this.grant.handle });
+    await call("released", { on: this.grant.handle }).catch(allowHandOver);
     if (this.#entry.loss) throw this.#entry.loss;
   }
 
@@ -175,15 +189,25 @@ abstract class Hold {
 /** One lock, or several. */
 export abstract class Claims extends Hold {
   /**
+   * Makes sure that the caller's open transaction can't commit after one of a later holder.
+   * `execute` runs one statement there. Await this first in the transaction, and let its errors
+   * roll that back.
+   */
+  fence(execute: Execute, database: Database): Promise<void> {
+    return fence({ handle: this.grant.handle, check: () => this.checkOwned() }, execute, database);
+  }
+
+  /**
    * Runs `work` in a transaction that can't commit after one of a later holder. A refusal rejects
-   * with `LockLostError`. The database needs the output of `ringfence fence sql`.
+   * with `LockLostError`. The database needs the output of `ringfence fence sql`. The work gets a
+   * stand-in for the connection, which refuses statements once the transaction has ended.
    */
   fenced<C extends Connection, T>(
     connection: C,
     database: Database,
     work: (connection: C) => T | PromiseLike<T>,
   ): Promise<T> {
-    const lock = { handle: this.grant.handle, check: () => this.check() };
+    const lock = { handle: this.grant.handle, check: () => this.checkOwned() };
     return fenced(lock, connection, database, work);
   }
 
@@ -197,7 +221,7 @@ export abstract class Claims extends Hold {
 export class Lock extends Claims {
   /** The fencing token. Throws `LockLostError` once the lock is no longer held. */
   get token(): number {
-    this.check();
+    this.checkOwned();
     return this.grant.token;
   }
 }

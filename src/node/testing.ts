@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { Client, handleOf } from "./client";
 import { call } from "./engine";
 import { RingfenceError } from "./errors";
-import { Claims, firstClaim } from "./locks";
+import { Claims, entryOf, firstClaim } from "./locks";
 import type { ClientOptions, Data } from "./options";
 
 const READY = /^ringfenced is ready on (\S+) /m;
@@ -71,7 +71,9 @@ export class TestServer {
       const advice = "wait until the code under test has taken it";
       throw new ServerError(`nobody holds the lock "${claim.name}"; ${advice}`);
     }
-    if (lock instanceof Claims) await lock.sleep().catch(() => {});
+    if (!(lock instanceof Claims)) return;
+    await call("ended", { on: entryOf(lock).handle }).catch(() => {});
+    await lock.sleep().catch(() => {});
   }
 
   /**

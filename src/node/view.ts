@@ -6,19 +6,24 @@ import { checked, type Abortable } from "./options";
 export interface ViewOptions<T> extends Abortable {
   /** Turns a value's bytes into what the view holds. Default: UTF-8 text. */
   decode?: (value: Buffer) => T;
+  /** A key keeps its last good value while `decode` throws for its present one. */
+  keepLast?: boolean;
 }
+
+/** A key's stored value. With `keepLast`, earlier values follow, and `created` isn't 0. */
+type Versions = [created: number, values: Buffer[]];
 
 interface Answer {
   version: number;
   stale: boolean;
   /** Null if this version was seen. */
-  pairs: [string, Buffer][] | null;
+  pairs: [string, ...Versions][] | null;
 }
 
 /** The keys below a prefix, without that prefix. Reads send no request. */
 export class View<T> {
   #version = 0;
-  #raw = new Map<string, Buffer>();
+  #raw = new Map<string, Versions>();
   #values = new Map<string, T>();
   #unreadable = new Map<string, unknown>();
 
@@ -32,7 +37,7 @@ export class View<T> {
     return this.#refresh();
   }
 
-  /** The keys that are absent because `decode` threw, each with that error. */
+  /** The keys for whose values `decode` threw, each with that error. */
   get unreadable(): ReadonlyMap<string, unknown> {
     this.#refresh();
     return this.#unreadable;
@@ -80,17 +85,24 @@ export class View<T> {
     const { version, stale, pairs } = run<Answer>("view_read", args);
     if (pairs === null) return stale;
     const [values, unreadable] = [new Map<string, T>(), new Map<string, unknown>()];
-    for (const [key, raw] of pairs) {
-      const isSame = this.#raw.get(key)?.equals(raw);
-      try {
-        if (isSame && this.#unreadable.has(key)) unreadable.set(key, this.#unreadable.get(key));
-        else values.set(key, isSame ? (this.#values.get(key) as T) : this.decode(raw));
-      } catch (error) {
-        unreadable.set(key, error);
-        process.emitWarning(`a view can't decode "${key}": ${error}`, "RingfenceWarning");
+    for (const [key, created, raws] of pairs) {
+      const [wasCreated, known = []] = this.#raw.get(key) ?? [];
+      const isSame = created === wasCreated && raws.every((raw, age) => known[age]?.equals(raw));
+      const keeps = isSame || (created !== 0 && created === wasCreated);
+      if (keeps && this.#values.has(key)) values.set(key, this.#values.get(key) as T);
+      if (isSame && this.#unreadable.has(key)) unreadable.set(key, this.#unreadable.get(key));
+      for (const raw of isSame ? [] : raws) {
+        try {
+          values.set(key, this.decode(raw));
+          break;
+        } catch (error) {
+          if (unreadable.has(key)) continue;
+          unreadable.set(key, error);
+          process.emitWarning(`a view can't decode "${key}": ${error}`, "RingfenceWarning");
+        }
       }
     }
-    [this.#version, this.#raw] = [version, new Map(pairs)];
+    [this.#version, this.#raw] = [version, new Map(pairs.map(([key, ...rest]) => [key, rest]))];
     [this.#values, this.#unreadable] = [values, unreadable];
     return stale;
   }
@@ -107,6 +119,7 @@ export async function openView<T>(
   const view = new View(on, decode);
   try {
     await call("view_reach", { on }, signal);
+    if (rest.keepLast) view.snapshot();
   } catch (error) {
     view.close();
     throw error;

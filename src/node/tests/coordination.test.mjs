@@ -91,8 +91,10 @@ test("a leader yields only after its work", async () => {
     });
     events.push(await term.sleep().catch((loss) => /higher priority/.test(loss.message)));
     await setTimeout(200);
+    await term.kv.put("saved", `${term.token > 0} ${term.held} ${term.signal.aborted}`);
     events.push(String((await other.election("a").leader()).value));
   });
   await better;
   assert.deepEqual(events, [true, "worse", "better leads"]);
+  assert.equal(String(await client.kv.get("saved")), "true false true");
 });

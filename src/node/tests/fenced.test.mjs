@@ -7,6 +7,7 @@ import mysql from "mysql2/promise";
 import pg from "pg";
 import { LockLostError } from "ringfence";
 import { TestServer } from "ringfence/testing";
+import { openOrm, typeorm } from "./orms.mjs";
 
 const database = process.env.DATABASE;
 const isMysql = database === "mysql";
@@ -44,10 +45,12 @@ const written = async () =>
   (await ask("SELECT token FROM ledger ORDER BY id")).map(({ token }) => Number(token));
 const insert = (token) => (link) => link.query(`INSERT INTO ledger (token) VALUES (${token})`);
 
-test("no stale transaction commits", async () => {
+test("no stale transaction commits", async (context) => {
   const attempts = Number(process.env.FENCED_ATTEMPTS ?? 1) / 10;
   const rounds = Math.ceil(attempts / (LEVELS.length * MOMENTS.length));
   let lock = await client.lock("race", { ttl });
+  // A paused holder doesn't end its own connection either.
+  context.mock.method(globalThis, "setTimeout", () => {});
 
   async function race(moment) {
     const old = lock;
@@ -68,7 +71,8 @@ test("no stale transaction commits", async () => {
     const work = insert(old.token);
     // A holder that pauses just after its own check still believes in its lock.
     old.check = () => {};
-    const error = await old.fenced({ query }, database, work).then(
+    const pausing = Object.assign(Object.create(connection), { query, on: null, off: null });
+    const error = await old.fenced(pausing, database, work).then(
       () => null,
       (error) => error,
     );
@@ -93,7 +97,7 @@ test("failed work rolls back, and the connection stays usable", async () => {
   const failing = async () => JSON.parse((await insert(1)(connection)) && "");
   await assert.rejects(lock.fenced(connection, database, failing), SyntaxError);
   await lock.fenced(connection, database, insert(2));
-  await admin.query("UPDATE ringfence_fences SET token = 999");
+  await admin.query("UPDATE ringfence_fences SET token = 999000000000000");
   const refusal = { name: "LockLostError", message: /stale token \d+, the database has seen 999/ };
   await assert.rejects(lock.fenced(connection, database, insert(3)), refusal);
 
@@ -129,4 +133,84 @@ test("mistakes are explained", async (context) => {
   await assert.rejects(shared.fenced(connection, database, assert.fail), /exclusive/);
   await connection.query(isMysql ? "USE mysql" : "SET search_path = pg_catalog");
   await assert.rejects(fenced(connection), { code: "fence_missing" });
+});
+
+const ended = { code: "fence_ended" };
+
+test("nothing of the work writes after its transaction", async () => {
+  const lock = await client.lock("a", { ttl });
+  let kept, prepared;
+  const failing = async (db) => {
+    kept = db;
+    prepared = await db.prepare?.("INSERT INTO ledger (token) VALUES (1)");
+    await Promise.all([insert(1)(db), Promise.reject(new SyntaxError())]);
+  };
+  await assert.rejects(lock.fenced(connection, database, failing), SyntaxError);
+  await assert.rejects(insert(2)(kept), ended);
+  if (isMysql) await assert.rejects(prepared.execute([]), ended);
+
+  const committing = async (db) => {
+    await insert(3)(db);
+    await db.query(" commit").catch(() => {});
+  };
+  await assert.rejects(lock.fenced(kept, database, committing), ended);
+  await lock.fenced(connection, database, async (db) => {
+    for (const sql of ["SAVEPOINT a", "ROLLBACK TO a"]) await db.query(sql);
+    await insert(4)(db);
+  });
+  assert.deepEqual(await written(), [4]);
+});
+
+test("of an ORM, `fenced` takes only one idle connection", async (context) => {
+  const [lock, source] = [await client.lock("a", { ttl }), await typeorm(database)];
+  context.after(() => source.destroy());
+  const fenced = (link, work = assert.fail) => lock.fenced(link, database, work);
+  for (const pool of [source, source.manager, { query: (sql) => source.query(sql) }, null]) {
+    await assert.rejects(fenced(pool), /lock.fence/);
+  }
+  await source.transaction((tx) => assert.rejects(fenced(tx.queryRunner), /already in a/));
+  const runner = source.createQueryRunner();
+  const builder = await fenced(runner, async ({ manager }) => {
+    await manager.save("ledger", { token: 0 });
+    await manager.transaction((nested) => nested.update("ledger", { token: 0 }, { token: 1 }));
+    return manager.createQueryBuilder().delete().from("ledger");
+  });
+  await assert.rejects(builder.execute(), ended);
+  await runner.manager.save("ledger", { token: 2 });
+  await runner.release();
+  assert.deepEqual(await written(), [1, 2]);
+});
+
+for (const name of ["typeorm", "knex"]) {
+  test(`\`fence\` leaves the transaction to ${name}`, async (context) => {
+    const lock = await client.lock("a", { ttl });
+    const { pool, execute, write } = await openOrm(name, database);
+    context.after(() => pool.destroy());
+    const failing = async (tx) => {
+      await lock.fence(execute(tx), database);
+      await write(tx, 0);
+      throw new SyntaxError();
+    };
+    await assert.rejects(pool.transaction(failing), SyntaxError);
+    await pool.transaction(async (tx) => {
+      await assert.rejects(lock.fence(execute(pool), database), /needs an open transaction/);
+      await assert.rejects(
+        lock.fence(() => {}, database),
+        /must return/,
+      );
+      await lock.fence(execute(tx), database);
+      await assert.rejects(tx.transaction(failing), SyntaxError);
+      await write(tx, 1);
+    });
+    assert.deepEqual(await written(), [1]);
+  });
+}
+
+test("a loss ends a transaction whose work goes on", async () => {
+  const [lock, doomed] = [await client.lock("a", { ttl }), await connect()];
+  const slow = isMysql ? "SELECT SLEEP(1800)" : "SELECT pg_sleep(1800)";
+  const work = (db) => Promise.all([db.query(slow), server.lose(lock)]);
+  await assert.rejects(lock.fenced(doomed, database, work), LockLostError);
+  // This waits for the transaction's end, and can't cause it.
+  await admin.query("INSERT INTO ringfence_fences VALUES ('a', 1)");
 });

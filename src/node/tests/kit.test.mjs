@@ -6,7 +6,8 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { LockLostError, WaitTimeoutError } from "ringfence";
+import "reflect-metadata";
+import { LockLostError, UnavailableError, WaitTimeoutError } from "ringfence";
 import { ServerError, TestServer, withServer } from "ringfence/testing";
 
 // Longer than the tests may take, so an expiry can't pass for a release.
@@ -91,3 +92,23 @@ test("work that waits for its own lock is warned", (context) =>
     await client.withSession((session) => session.withLock("a", wait));
     assert.equal(warnings(), 1);
   }));
+
+test("a decorator keeps what others put on a method, and takes its name from the call", () =>
+  withServer(async (server) => {
+    const client = server.client();
+    const ship = (order) => client.holders(`shop/${order}`);
+    Reflect.defineMetadata("guards", ["admin"], Object.assign(ship, { route: "/ship" }));
+    const descriptor = { value: ship };
+    client.locked(function (order) {
+      return `${this.tenant}/${order}`;
+    })({}, "ship", descriptor);
+    const { value } = descriptor;
+    assert.deepEqual([value.name, value.length, value.route], ["ship", 1, "/ship"]);
+    assert.deepEqual(Reflect.getOwnMetadata("guards", value), ["admin"]);
+    assert.equal((await value.call({ tenant: "shop" }, 7)).length, 1);
+  }));
+
+test("only an unanswered read is both unavailable and a timeout", () => {
+  assert.ok(new UnavailableError("", "timeout") instanceof WaitTimeoutError);
+  assert.ok(!(new UnavailableError("", "unavailable") instanceof WaitTimeoutError));
+});

@@ -39,3 +39,18 @@ test("a view applies whole transactions, and is stale in an outage", () =>
     await client.close();
     assert.ok((await waiting).done && view.stale);
   }));
+
+test("a view keeps the last good value, even if nobody read it", () =>
+  withServer(async (server) => {
+    const client = server.client();
+    const view = await client.view("", { decode: (value) => JSON.parse(value), keepLast: true });
+    async function write(...values) {
+      for (const value of values) await view.waitFor((await client.kv.put("k", value)).revision);
+      return [view.get("k"), view.unreadable.has("k")];
+    }
+    assert.deepEqual(await write("5", "7", "7,"), [7, true]);
+    assert.deepEqual(await write(..."abcdefghij"), [7, true]);
+    assert.deepEqual(await write("8"), [8, false]);
+    await client.kv.delete("k");
+    assert.deepEqual(await write("9,"), [undefined, true]);
+  }));

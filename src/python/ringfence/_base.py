@@ -4,8 +4,8 @@ import os
 import sys
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
 from weakref import WeakValueDictionary
@@ -20,6 +20,12 @@ P = ParamSpec("P")
 File: TypeAlias = str | os.PathLike[str]
 OnLost: TypeAlias = Callable[[RingfenceError], object]
 Target: TypeAlias = Callable[[], Handle]
+# A decorator's lock may take its names from the arguments of each call.
+Name: TypeAlias = Data | Callable[..., Data]
+Names: TypeAlias = Iterable[Data] | Callable[..., Iterable[Data]]
+
+# The code of the error that tells a leader to stop, while it can still write.
+HANDED_OVER = "handed_over"
 
 # The locks of each thread or task, by its id, the cluster and the name.
 _taken: WeakValueDictionary[tuple[int, str, bytes], "BaseHold"] = WeakValueDictionary()
@@ -96,6 +102,11 @@ class BaseHold:
         self._on_lost, self._interrupts = on_lost, interrupt
         self._grant: dict[str, Any] | None = None
         self._loss: RingfenceError | None = None
+        # The threads and tasks that have noticed a hand-over, and may be saving their work.
+        self._warned: set[object] = set()
+        # Each ends a fenced transaction after a loss.
+        self._transactions: set[Callable[[], None]] = set()
+        self._has_cut = False
         self._succeeded = False
         self._pid: int | None = None
         # The thread that took it, or that runs its block.
@@ -109,16 +120,42 @@ class BaseHold:
     @property
     def held(self) -> bool:
         """True while it is held. Reads the local clock, and sends no request."""
-        return self._grant is not None and self._target().check()[0] is None
+        return self._grant is not None and self._state()[0] is None
 
     def check(self) -> None:
         """Raises `LockLostError` or `SessionLostError` unless it is held. Sends no request."""
-        _unwrap(self._target().check())
+        _unwrap(self._state())
 
-    def _fresh(self) -> Self:
-        """Returns a lock with the same arguments that hasn't been taken."""
+    def _state(self) -> list[Any]:
+        """Returns the outcome of a check, which the caller must show to the program."""
+        outcome = self._target().check()
+        if outcome[0] and outcome[0]["code"] == HANDED_OVER:
+            self._warned.add(self._caller())
+        return outcome
+
+    def _caller(self) -> object:
+        """The running thread or task."""
+        raise NotImplementedError
+
+    def _check_owned(self) -> None:
+        """As `check`, but passes during a hand-over."""
+        failure = self._target().check()[0]
+        if not failure or failure["code"] != HANDED_OVER:
+            try:
+                self.check()
+            except LockLostError as error:
+                if error.code != HANDED_OVER:
+                    raise
+                self._warned.discard(self._caller())
+
+    def _is_handing_over(self) -> bool:
+        return self._loss is not None and self._loss.code == HANDED_OVER
+
+    def _fresh(self, names: dict[str, object]) -> Self:
+        """Returns a lock with the same arguments, except for `names`, that hasn't been taken."""
+        arguments = self._arguments | names
         return type(self)(
-            self._operation, self._source, self._on_lost, self._interrupts, **self._arguments
+            self._operation, self._source, self._on_lost, self._interrupts, **arguments
         )
 
     def _request(self, taker: object) -> dict[str, object]:
@@ -202,16 +239,19 @@ class BaseHold:
             process().holds.discard(self)
 
     def _record_end(self, outcome: list[Any]) -> bool:
-        """Returns True if the end was a loss that the program must hear of."""
-        process().holds.discard(self)
+        """Returns True if the end was a loss or a hand-over that the program must hear of."""
         try:
             _unwrap(outcome)
         except RingfenceError as loss:
             self._loss = loss
-        return self._loss is not None and not self._idle_at_exit
+        if not self._is_handing_over():
+            process().holds.discard(self)
+            for end in self._transactions.copy():
+                end()
+        return outcome[0] is not None and not self._idle_at_exit
 
     def _report_loss(self) -> object:
-        if not process().exiting:
+        if not process().exiting and not self._is_handing_over():
             logger().warning("%s", self._loss)
         return self._on_lost(self._loss) if self._on_lost and self._loss else None
 
@@ -270,7 +310,7 @@ class BaseLock(BaseClaims):
     @property
     def token(self) -> int:
         """The fencing token. Raises `LockLostError` once the lock is no longer held."""
-        self.check()
+        self._check_owned()
         return int(self._granted()["token"])
 
     def __repr__(self) -> str:
@@ -335,6 +375,15 @@ class BaseStream(Generic[T]):
             run("stop", on=self._handle)
 
 
+@contextmanager
+def allowing_hand_over() -> Iterator[None]:
+    try:
+        yield
+    except LockLostError as error:
+        if error.code != HANDED_OVER:
+            raise
+
+
 def _is_greenlet_exit(error: BaseException) -> bool:
     return type(error).__name__ == "GreenletExit"
 
@@ -358,21 +407,6 @@ def takes_lock(job: Callable[..., object]) -> bool:
     except ValueError:
         pass  # Some built-in functions have no signature.
     return False
-
-
-def check_decorated(function: object, is_async: bool) -> None:
-    """Refuses a function whose body would run after its lock was released."""
-    import inspect
-
-    if not callable(function):
-        raise TypeError(f"a lock decorates a function, not {type(function).__name__}")
-    # `contextmanager` hides a generator inside a plain function.
-    both = [function, inspect.unwrap(function)]
-    if any(inspect.isgeneratorfunction(one) or inspect.isasyncgenfunction(one) for one in both):
-        raise TypeError("a generator runs after its call has returned; use `with` inside it")
-    if inspect.iscoroutinefunction(function) != is_async:
-        client = "ringfence.Client" if is_async else "ringfence.aio.Client"
-        raise TypeError(f"this function needs a lock of {client}")
 
 
 def listed(names: object) -> object:

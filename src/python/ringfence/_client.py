@@ -1,11 +1,13 @@
 """The client, its locks, sessions and elections, for threads."""
 
-from collections.abc import Awaitable, Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Self, cast, overload
 
 from ._base import (
     BaseClient,
     BaseSession,
+    Name,
+    Names,
     OnLost,
     T,
     Target,
@@ -46,7 +48,7 @@ class Session(BaseSession, Hold):
 
     def lock(
         self,
-        name: Data,
+        name: Name,
         *,
         timeout: Seconds | None = None,
         shared: bool = False,
@@ -61,9 +63,9 @@ class Session(BaseSession, Hold):
 
     def lock_all(
         self,
-        names: Iterable[Data],
+        names: Names,
         *,
-        shared: Iterable[Data] = (),
+        shared: Names = (),
         timeout: Seconds | None = None,
         value: Data = b"",
         interrupt: bool = True,
@@ -132,7 +134,7 @@ class Client(BaseClient):
 
     def lock(
         self,
-        name: Data,
+        name: Name,
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
@@ -163,9 +165,9 @@ class Client(BaseClient):
 
     def lock_all(
         self,
-        names: Iterable[Data],
+        names: Names,
         *,
-        shared: Iterable[Data] = (),
+        shared: Names = (),
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
@@ -197,12 +199,23 @@ class Client(BaseClient):
         return [to_holder(fields) for fields in wait("holders", on=self._target(), name=name)]
 
     @overload
-    def view(self, prefix: Data) -> View[str]: ...
+    def view(self, prefix: Data, *, keep_last: bool = False) -> View[str]: ...
     @overload
-    def view(self, prefix: Data, decode: Callable[[bytes], T]) -> View[T]: ...
-    def view(self, prefix: Data, decode: Callable[[bytes], Any] = bytes.decode) -> View[Any]:
-        """Loads the keys below a prefix, and keeps them current. Values are text by default."""
-        view = View(self._target, prefix, decode)
+    def view(
+        self, prefix: Data, decode: Callable[[bytes], T], *, keep_last: bool = False
+    ) -> View[T]: ...
+    def view(
+        self,
+        prefix: Data,
+        decode: Callable[[bytes], Any] = bytes.decode,
+        *,
+        keep_last: bool = False,
+    ) -> View[Any]:
+        """Loads the keys below a prefix, and keeps them current. Values are text by default.
+
+        With `keep_last`, a key keeps its last good value while `decode` raises for its present one.
+        """
+        view = View(self._target, prefix, decode, keep_last)
         try:
             wait("view_reach", on=view._handle())
         except BaseException:

@@ -35,7 +35,7 @@ class Hold(BaseHold, Block):
             if self._grant is None:
                 return False
             self._adopt(taker)
-            process().monitor("ended", {"on": self._target()}, self._ended)
+            process().monitor("stopping", {"on": self._target()}, self._stopping)
         except BaseException:
             self._end()
             raise
@@ -45,11 +45,19 @@ class Hold(BaseHold, Block):
         self._end()
         wait("released", on=self._target())
 
-    def _ended(self, outcome: list[Any]) -> None:
-        if self._record_end(outcome):
-            if not self._try_interrupt():
-                process().retry(self._try_interrupt)
+    def _caller(self) -> object:
+        return threading.get_ident()
+
+    def _stopping(self, outcome: list[Any]) -> None:
+        self._ended(outcome)
+        if self._is_handing_over():
+            process().monitor("ended", {"on": self._target()}, self._ended)
+        if self._loss and not self._idle_at_exit:
             process().run_aside(self._report_loss)
+
+    def _ended(self, outcome: list[Any]) -> None:
+        if self._record_end(outcome) and not self._try_interrupt():
+            process().retry(self._try_interrupt)
 
     def _try_interrupt(self) -> bool:
         """Returns False if the block's thread is at a place where that isn't safe."""
@@ -57,6 +65,8 @@ class Hold(BaseHold, Block):
         if thread is None or (frame := sys._current_frames().get(thread)) is None:
             return True
         code, offset, line = frame.f_code, frame.f_lasti, frame.f_lineno
+        if self._is_handing_over() and thread in self._warned:
+            return True
         if not is_safe(frame, offset, line):
             return False
         if sent := self._interrupt_at(sys._current_frames, code, offset):

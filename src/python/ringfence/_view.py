@@ -4,7 +4,8 @@ import os
 from collections.abc import Callable, Generator, ItemsView, Iterator, KeysView, Mapping, ValuesView
 from contextlib import suppress
 from types import MappingProxyType
-from typing import Generic, NamedTuple, Self
+from typing import Any, Generic, NamedTuple, Self
+from weakref import WeakValueDictionary
 
 from ._base import T, Target
 from ._engine import logger, run, wait
@@ -12,25 +13,52 @@ from ._native import Handle
 from ._types import Data
 from .errors import RingfenceError
 
+# Seconds that a forked child waits for its own copy, before it uses its parent's values.
+_CHILD_PATIENCE = 0.5
+# The children that have waited in vain. Their other views don't wait again.
+_impatient: set[int] = set()
+_views: WeakValueDictionary[int, "BaseView[Any]"] = WeakValueDictionary()
+
+
+def _refresh_all() -> None:
+    """A parent may not have read its views for hours, and its child needs their present values."""
+    for reference in _views.valuerefs():
+        if (view := reference()) is not None and os.getpid() in view._handles:
+            view._read()
+
+
+os.register_at_fork(before=_refresh_all)
+
+
+class _Versions(NamedTuple):
+    """A key's stored value. With `keep_last`, earlier values follow, and `created` is set."""
+
+    created: int
+    values: list[bytes]
+
 
 class _Contents(NamedTuple, Generic[T]):
     """One version. Threads replace it whole, so a reader never sees a part of a change."""
 
     handle: Handle | None
     version: int
-    raw: dict[str, bytes]
+    raw: dict[str, _Versions]
     values: dict[str, T]
     unreadable: dict[str, Exception]
 
 
 class BaseView(Mapping[str, T]):
-    def __init__(self, target: Target, prefix: Data, decode: Callable[[bytes], T]) -> None:
+    def __init__(
+        self, target: Target, prefix: Data, decode: Callable[[bytes], T], keep_last: bool
+    ) -> None:
         if not callable(decode):
             raise TypeError(f"`decode` must be callable, not {type(decode).__name__}")
         self._target, self._prefix, self._decode = target, prefix, decode
-        self._handles: dict[int, Handle] = {os.getpid(): run("view", on=target(), prefix=prefix)}
+        self._keeps_last = keep_last
+        self._handles: dict[int, Handle] = {os.getpid(): self._open()}
         self._contents: _Contents[T] = _Contents(None, 0, {}, {}, {})
         self._is_closed = False
+        _views[id(self)] = self
 
     @property
     def stale(self) -> bool:
@@ -39,7 +67,7 @@ class BaseView(Mapping[str, T]):
 
     @property
     def unreadable(self) -> Mapping[str, Exception]:
-        """The keys that are absent because `decode` raised, each with that error."""
+        """The keys for whose values `decode` raised, each with that error."""
         return MappingProxyType(self._read()[0].unreadable)
 
     def snapshot(self) -> Mapping[str, T]:
@@ -72,16 +100,24 @@ class BaseView(Mapping[str, T]):
     def __repr__(self) -> str:
         return f"<View {self._prefix!r}>"
 
+    def _open(self) -> Handle:
+        handle: Handle = run(
+            "view", on=self._target(), prefix=self._prefix, keep_last=self._keeps_last
+        )
+        return handle
+
     def _handle(self) -> Handle:
         """The native view of this process. A forked child loads its own."""
         pid = os.getpid()
         if pid not in self._handles:
-            handle = run("view", on=self._target(), prefix=self._prefix)
+            handle = self._open()
             if self._is_closed:
                 run("view_close", on=handle)
             # In an outage, the child keeps the parent's values and is stale.
             with suppress(RingfenceError):
-                wait("view_reach", on=handle)
+                patience = 0 if pid in _impatient else _CHILD_PATIENCE
+                if not wait("view_reach", on=handle, patience=patience):
+                    _impatient.add(pid)
             self._handles.setdefault(pid, handle)
         return self._handles[pid]
 
@@ -90,23 +126,29 @@ class BaseView(Mapping[str, T]):
         answer = run("view_read", on=handle, seen=old.version if old.handle is handle else 0)
         if answer["pairs"] is None:
             return old, answer["stale"]
-        new: _Contents[T] = _Contents(handle, answer["version"], dict(answer["pairs"]), {}, {})
-        for key, raw in new.raw.items():
-            if old.raw.get(key) != raw:
-                self._decode_into(new, key)
-            elif key in old.values:
+        raw = {key: _Versions(created, values) for key, created, values in answer["pairs"]}
+        new: _Contents[T] = _Contents(handle, answer["version"], raw, {}, {})
+        for key, versions in raw.items():
+            if old.raw.get(key) != versions:
+                self._decode_into(new, old, key)
+                continue
+            if key in old.values:
                 new.values[key] = old.values[key]
-            else:
+            if key in old.unreadable:
                 new.unreadable[key] = old.unreadable[key]
         self._contents = new
         return new, answer["stale"]
 
-    def _decode_into(self, contents: _Contents[T], key: str) -> None:
-        try:
-            contents.values[key] = self._decode(contents.raw[key])
-        except Exception as error:
-            contents.unreadable[key] = error
-            logger().warning("the view of %r can't decode %r: %r", self._prefix, key, error)
+    def _decode_into(self, new: _Contents[T], old: _Contents[T], key: str) -> None:
+        for value in new.raw[key].values:
+            try:
+                new.values[key] = self._decode(value)
+                return
+            except Exception as error:
+                if new.unreadable.setdefault(key, error) is error:
+                    logger().warning("the view of %r can't decode %r: %r", self._prefix, key, error)
+        if self._keeps_last and key in old.values and old.raw[key].created == new.raw[key].created:
+            new.values[key] = old.values[key]
 
 
 class View(BaseView[T]):

@@ -28,7 +28,14 @@ class UnknownOutcomeError(RingfenceError):
 
 
 class WaitTimeoutError(RingfenceError, TimeoutError):
-    """The timeout passed while others held the lock, or before a read was answered."""
+    """The timeout passed while others held the lock."""
+
+
+class _UnansweredError(UnavailableError, WaitTimeoutError):
+    """A read got no answer in time. Programs may catch that as either class."""
+
+
+_UnansweredError.__name__ = UnavailableError.__name__
 
 
 class LockHeldError(RingfenceError):
@@ -70,6 +77,9 @@ def _unwrap(outcome: list[Any]) -> Any:
         return result
     if failure["class"] == "TypeError":
         raise TypeError(failure["message"])
-    error = _CLASSES.get(failure["class"], RingfenceError)(failure["message"])
+    kind = _CLASSES.get(failure["class"], RingfenceError)
+    if kind is UnavailableError and failure["code"] == "timeout":
+        kind = _UnansweredError
+    error = kind(failure["message"])
     error.code, error.metadata = failure["code"], failure["metadata"]
     raise error

@@ -7,7 +7,8 @@ import sys
 import textwrap
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 
 import pytest
 
@@ -97,3 +98,20 @@ def python(start, name):
     return lambda code, **options: start(
         sys.executable, "-c", f"name = {name!r}\n{textwrap.dedent(code)}", **options
     )
+
+
+@pytest.fixture(scope="session")
+def servers(new_cluster):
+    """`new_cluster` turns SIGTERM into an exception, so that the servers are stopped."""
+    from databases import running  # It imports all drivers, which takes seconds.
+
+    with ExitStack() as stack:
+        yield cache(lambda kind: stack.enter_context(running(kind)))
+
+
+@pytest.fixture
+def database(servers, kind):
+    database = servers(kind)
+    for table in ["ledger", "ringfence_fences"]:
+        database.ask(f"DELETE FROM {table}")
+    return database

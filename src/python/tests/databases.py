@@ -5,7 +5,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -187,5 +187,8 @@ def link(database, driver, level="READ COMMITTED"):
             _with_cursor(connection).execute(f"SET SESSION TRANSACTION ISOLATION LEVEL {level}")
         else:
             connection.isolation_level = psycopg.IsolationLevel[level.replace(" ", "_")]
-    with closing(connection):
+    try:
         yield _with_cursor(connection)
+    finally:
+        with suppress(pymysql.Error):  # The fence may have closed it.
+            connection.close()

@@ -73,3 +73,39 @@ def test_a_task_that_waits_for_its_own_lock_is_warned(cluster, name, caplog):
             assert NESTED in caplog.text
 
     asyncio.run(main())
+
+
+def test_a_decorator_takes_names_from_the_arguments(client, name, caplog):
+    def held():
+        return sorted(entry.key.split(b"/")[1] for entry in client.kv.list(name))
+
+    class Orders:
+        @client.lock(lambda order: f"{name}/{order}")
+        def ship(self, express, order="default"):
+            return held()
+
+        @client.lock(lambda one: f"{name}/{one}")
+        @staticmethod
+        def static(order):
+            return held()
+
+        @client.lock_all(lambda _, *orders: (f"{name}/{order}" for order in orders))
+        @classmethod
+        def merge(cls, *orders):
+            return held()
+
+        @ringfence.aio.Client(timeout=LONG_TTL).lock(lambda order: f"{name}/{order}")
+        async def later(self, order):
+            return held()
+
+    orders = Orders()
+    assert (
+        orders.ship(True, 7)
+        == orders.ship(order=7, express=True)
+        == orders.static(order=7)
+        == [b"7"]
+    )
+    assert orders.ship(False) == [b"default"] and orders.merge(1, 2) == [b"1", b"2"]
+    assert asyncio.run(orders.later(8)) == [b"8"]
+    client.lock("orders/{order}")(lambda order: None)
+    assert "one lock for all calls" in caplog.text

@@ -145,3 +145,38 @@ def test_asyncio(cluster, name):
             await asyncio.wait(tasks)
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("way", ["sleep", "held", "interruption", "asyncio"])
+def test_a_leader_that_hands_over_can_save_its_work(client, name, pool, way):
+    options = {"priority": 1, "yield_after": 0.1, "ttl": LONG_TTL}
+
+    def worse():
+        for term in client.election(name).lead(**options):
+            with term:
+                try:
+                    term.kv.put(name, "begun")
+                    while way != "held" or term.held:
+                        (term if way == "sleep" else time).sleep(0.01)
+                finally:
+                    time.sleep(0.2)
+                    term.kv.put(name, str(term.token))
+            return
+
+    async def worse_task():
+        async for term in ringfence.aio.Client().election(name).lead(**options):
+            async with term:
+                try:
+                    await term.kv.put(name, "begun")
+                    await term.sleep()
+                finally:
+                    await asyncio.sleep(0.2)
+                    await term.kv.put(name, str(term.token))
+            return
+
+    leader = pool.submit(asyncio.run, worse_task()) if way == "asyncio" else pool.submit(worse)
+    until(lambda: client.kv.get(name))
+    for term in client.election(name).lead(priority=2):
+        assert int(term.kv.get(name)) < term.token
+        break
+    leader.result()

@@ -7,7 +7,6 @@ import signal
 import sys
 from collections import Counter
 from contextlib import ExitStack, asynccontextmanager
-from functools import cache
 from itertools import product
 from pathlib import Path
 
@@ -23,7 +22,7 @@ import sqlalchemy.orm
 
 import ringfence
 import ringfence._fenced
-from databases import DRIVERS, LEVELS, link, running
+from databases import DRIVERS, LEVELS, link
 from support import EXAMPLES, LONG_TTL, NODE_APPLICATION, needs_node, succeeds, until
 
 ATTEMPTS = int(os.environ.get("FENCED_ATTEMPTS", "1"))
@@ -36,21 +35,6 @@ pytestmark = pytest.mark.skipif(
     not {"POSTGRES_PROGRAMS", "MYSQL_PROGRAMS"} <= os.environ.keys(),
     reason="PostgreSQL and MySQL aren't installed",
 )
-
-
-@pytest.fixture(scope="module")
-def servers(new_cluster):
-    """`new_cluster` turns SIGTERM into an exception, so that the servers are stopped."""
-    with ExitStack() as stack:
-        yield cache(lambda kind: stack.enter_context(running(kind)))
-
-
-@pytest.fixture
-def database(servers, kind):
-    database = servers(kind)
-    for table in ["ledger", "ringfence_fences"]:
-        database.ask(f"DELETE FROM {table}")
-    return database
 
 
 @pytest.fixture
@@ -86,6 +70,8 @@ class Race:
             return driver._replace(execute=execute)
 
         monkeypatch.setattr(ringfence._fenced, "_driver", hooked)
+        # A paused holder doesn't end its own connection either.
+        monkeypatch.setattr(ringfence._fenced, "cut_after_loss", lambda *_: ExitStack())
 
     def succeed(self, link):
         with self.lock.fenced(link.connection, self.database.kind):
@@ -175,7 +161,7 @@ def test_a_failed_block_rolls_back(ringfence_server, database, kind, driver):
         [name] = database.ask("SELECT name FROM ringfence_fences")
         assert name in ("it's 100% :größer?\\", "it's 100% :größer?\\".encode())
 
-        database.ask("UPDATE ringfence_fences SET token = 999")
+        database.ask("UPDATE ringfence_fences SET token = 999000000000000")
         refusal = f"stale token {lock.token}, the database has seen 999"
         with pytest.raises(ringfence.LockLostError, match=refusal), lock.fenced(connection, kind):
             execute(insert(3))
@@ -277,7 +263,7 @@ def test_asyncio(ringfence_server, database, kind, driver):
                 await execute(insert(1))
                 with pytest.raises(ringfence.InvalidArgumentError, match="already in a"):
                     await lock.fenced(connection, kind).__aenter__()
-            database.ask("UPDATE ringfence_fences SET token = 999")
+            database.ask("UPDATE ringfence_fences SET token = 999000000000000")
             with pytest.raises(ringfence.LockLostError, match="has seen 999"):
                 async with lock.fenced(connection, kind):
                     await execute(insert(2))
@@ -365,13 +351,18 @@ def test_the_manuals_examples(database, start, cluster, monkeypatch):
             Path(os.environ["RINGFENCE_CLI"]).parent / "examples/fenced_postgres",
             f"host={database.socket} user=postgres dbname=shop",
         ],
+        [sys.executable, EXAMPLES / "fenced/ship_orm.py"],
     ]
     if (NODE_APPLICATION / "fenced").exists():
         programs.append(["node", NODE_APPLICATION / "fenced/ship.mjs"])
+        programs.append(["node", NODE_APPLICATION / "fenced/ship_orm.mjs"])
     for words in programs:
         database.ask("UPDATE orders SET state = 'new'")
         succeeds(start(*words))
         assert database.ask("SELECT state FROM orders") == ["shipped"], words
+    database.ask("UPDATE ringfence_fences SET token = 999000000000000")
+    rust = start(*programs[3])
+    assert rust.ended() == 1 and "NotHeld" in "\n".join(rust.said())
 
 
 def test_the_s3_example_refuses_a_former_holder(monkeypatch):

@@ -83,3 +83,17 @@ def test_a_loss_during_a_restart_leaves_the_server_running(ringfence_server):
             ringfence_server.kill_leader()
             lock.sleep()
         assert is_listening(ringfence_server.endpoint)
+
+
+def test_a_new_server_starts_above_the_last_one():
+    with Server() as first:
+        token = first.client().lock("a").acquire().token
+    with Server() as second:
+        client = second.client()
+        revision = client.kv.put("k", "new").revision
+        assert revision > token
+        assert next(client.watch("k", after=0)).value == b"new"
+        with pytest.raises(ringfence.CompactedError):
+            next(client.watch("k", after=token))
+        with pytest.raises(ringfence.RefusedError, match="hasn't reached"):
+            next(client.watch("k", after=revision + 100))

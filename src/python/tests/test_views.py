@@ -72,11 +72,47 @@ def test_a_forked_child_has_a_live_view(python):
         import os, ringfence
         client = ringfence.Client(timeout=180)
         view = client.view(name)
-        client.kv.put(name + "a", "1")
+        view.wait_for(client.kv.put(name + "a", "1").revision)
         if os.fork() == 0:
             assert view["a"] == "1"
             view.wait_for(client.kv.put(name + "a", "2").revision)
             os._exit(view["a"] != "2")
         assert os.wait()[1] == 0
+        """)
+    )
+
+
+def test_a_view_keeps_the_last_good_value_even_if_nobody_read_it(client, name):
+    def write(*values):
+        view.wait_for(max(client.kv.put(name + "rate", value).revision for value in values))
+        return dict(view), list(view.unreadable)
+
+    with client.view(name, decode=int, keep_last=True) as view:
+        assert write("5", "7", "7,") == ({"rate": 7}, ["rate"])
+        assert write(*"abcdefghij") == ({"rate": 7}, ["rate"])
+        assert write("8") == ({"rate": 8}, [])
+        client.kv.delete(name + "rate")
+        assert write("9,") == ({}, ["rate"])
+
+
+def test_a_silent_cluster_is_unavailable_and_does_not_block_a_forked_child(python):
+    succeeds(
+        python("""
+        import os, pickle, ringfence.testing, signal
+        with ringfence.testing.Server() as server:
+            client = ringfence.Client(server.endpoint, timeout=1800)
+            view = client.view("")
+            view.wait_for(client.kv.put("a", "1").revision)
+            hasty = ringfence.Client(server.endpoint, timeout=2)
+            next(hasty.watch("a"))
+            server._process.send_signal(signal.SIGSTOP)
+            if os.fork() == 0:
+                os._exit(view.get("a") != "1" or not view.stale)
+            assert os.wait()[1] == 0
+            try:
+                raise AssertionError(hasty.kv.get("a"))
+            except ringfence.UnavailableError as error:
+                copy = pickle.loads(pickle.dumps(error))
+                assert isinstance(copy, ringfence.WaitTimeoutError) == (error.code == "timeout")
         """)
     )

@@ -70,7 +70,7 @@ async fn acquire(lock: Lock, timeout: Option<Duration>) -> Result<Box<LockGuard>
     Ok(Box::new(match timeout {
         None => lock.acquire().await?,
         Some(Duration::ZERO) => lock.try_acquire().await?,
-        Some(timeout) => lock.wait(timeout).acquire().await?,
+        Some(timeout) => lock.wait(timeout).acquire().await.map_err(Failure::of_wait)?,
     }))
 }
 
@@ -182,7 +182,7 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
             let guard = match timeout.filter(|timeout| !timeout.is_zero()) {
                 Some(timeout) => match lock.clone().wait(timeout.saturating_sub(began.elapsed())).acquire().await {
                     Err(Error::Timeout { .. }) if once.finished().await?.is_some() => return Ok(None),
-                    granted => Box::new(granted?),
+                    granted => Box::new(granted.map_err(Failure::of_wait)?),
                 },
                 None => acquire(lock.clone(), timeout).await?,
             };
@@ -191,7 +191,7 @@ pub async fn once(mut arguments: Arguments) -> Result<Value> {
                 Err(error) if is_interruption(&error) => {}
                 finished_or_failed => {
                     let _ = guard.release().await;
-                    return Ok(finished_or_failed.map(|_| None)?);
+                    return finished_or_failed.map(|_| None).map_err(Failure::of_wait);
                 }
             }
         }

@@ -120,10 +120,10 @@ impl Drop for Pending {
     }
 }
 
-/// Checks by the local clock that a lock or session is still held. If it isn't, the outcome is an
-/// error.
+/// Checks by the local clock that a lock or session is still held. If it isn't, or is being handed
+/// over, the outcome is an error.
 pub fn check(handle: &Handle) -> Value {
-    handle.require::<Hold>().and_then(|hold| hold.check()).map(|()| Value::Null).into()
+    handle.require::<Hold>().and_then(|hold| hold.may_go_on()).map(|()| Value::Null).into()
 }
 
 /// Records whether the program is doing work that the lock or session protects; `None` means

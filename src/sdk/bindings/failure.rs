@@ -28,6 +28,14 @@ impl Failure {
         Self::new("InvalidArgumentError", "invalid_argument", message)
     }
 
+    /// Converts the error of a wait for a lock. Only there does a timeout mean that others hold it.
+    pub fn of_wait(error: Error) -> Self {
+        match error {
+            Error::Timeout { .. } => Self { class: "WaitTimeoutError", ..error.into() },
+            other => other.into(),
+        }
+    }
+
     pub fn closed() -> Self {
         Self::new("RingfenceError", "closed", "the client is closed")
     }
@@ -45,10 +53,9 @@ impl Failure {
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         let class = match &error {
-            Error::Unavailable { .. } => "UnavailableError",
+            Error::Unavailable { .. } | Error::Timeout { .. } => "UnavailableError",
             Error::Untrusted { .. } => "UntrustedError",
             Error::Unknown { .. } | Error::AnswerLost { .. } => "UnknownOutcomeError",
-            Error::Timeout { .. } => "WaitTimeoutError",
             Error::LockHeld { .. } => "LockHeldError",
             Error::NotHeld { .. } => "LockLostError",
             Error::SessionLost { .. } => "SessionLostError",

@@ -52,7 +52,8 @@ impl Hold {
             }
         };
         let (end, work) = (watch::Sender::new(None), watch::Sender::new(Work::Idle));
-        let state = State { end, work, is_given_up: watch::Sender::new(false), subject };
+        let (is_handing_over, is_given_up) = (watch::Sender::new(false), watch::Sender::new(false));
+        let state = State { end, work, is_handing_over, is_given_up, subject };
         let (report, released) = watch::channel(None);
         let mut endings = vec![(connection.scope.join(), CLIENT_CLOSED)];
         endings.extend(parent.map(|parent| (parent.scope.join(), SESSION_ENDED)));
@@ -102,6 +103,18 @@ impl Hold {
             Some(end) => Err(self.state.failure(end)),
             None if self.session.lock().as_ref().is_some_and(Session::is_valid) => Ok(()),
             None => Err(self.lose("its session is over")),
+        }
+    }
+
+    /// Like [`Hold::check`], but also fails during a hand-over.
+    pub fn may_go_on(&self) -> Result<()> {
+        self.check().and_then(|()| self.state.may_go_on())
+    }
+
+    async fn ended(&self) -> Result<()> {
+        match self.state.ended().await {
+            End::Released { .. } => Ok(()),
+            lost => Err(self.state.failure(lost)),
         }
     }
 
@@ -162,27 +175,31 @@ impl Drop for Hold {
 /// isn't dropped while this call waits.
 pub async fn ended(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
-    match hold.state.ended().await {
-        End::Released { .. } => Ok(Value::Null),
-        lost => Err(hold.state.failure(lost)),
-    }
+    hold.ended().await.map(|()| Value::Null)
 }
 
-/// Waits until the hold's release is complete. Fails if the hold was lost before the release.
+/// Like [`ended`], but also fails when a hand-over begins.
+pub async fn stopping(mut arguments: Arguments) -> Result<Value> {
+    let hold = arguments.target()?.require::<Hold>()?;
+    hold.state.until_hand_over(hold.ended()).await.map(|()| Value::Null)
+}
+
+/// Waits until the hold's release is complete. Fails if the hold was lost or handed over.
 pub async fn released(mut arguments: Arguments) -> Result<Value> {
     let mut released = arguments.target()?.require::<Hold>()?.released.clone();
     let result = released.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());
     result.ok_or_else(|| Failure::internal("the task of a lock has stopped"))?.map(|()| Value::Null)
 }
 
-/// Sleeps for `duration`, or forever if that argument is absent. Fails as soon as the hold ends.
+/// Sleeps for `duration`, or forever if that argument is absent. Fails when the work must stop.
 pub async fn sleep(mut arguments: Arguments) -> Result<Value> {
     let hold = arguments.target()?.require::<Hold>()?;
-    let held = hold.guard(pending());
-    match arguments.optional("duration", Arguments::duration)? {
-        Some(duration) => timeout(duration, held).await.unwrap_or_else(|_| hold.check().map(|()| Value::Null)),
+    let held = hold.state.until_hand_over(hold.guard(pending()));
+    let slept = match arguments.optional("duration", Arguments::duration)? {
+        Some(duration) => timeout(duration, held).await.unwrap_or_else(|_| hold.may_go_on()),
         None => held.await,
-    }
+    };
+    slept.map(|()| Value::Null)
 }
 
 /// Changes the leader's value. Calls take effect in order, even if they are cancelled.

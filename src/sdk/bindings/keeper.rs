@@ -21,13 +21,16 @@ use crate::{
 
 const LAPSED: &str = "its lease ran out before the cluster confirmed a renewal";
 const HELD_TOO_LONG: &str = "it was held for longer than its limit";
-const YIELDED: &str = "it yields to a candidate with a higher priority";
+const YIELDED: &str = "it took too long to yield to a candidate with a higher priority";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
 /// How long a leader pauses after a member has refused its request to wait for a successor. Members
 /// may refuse that request during an upgrade.
 const SUCCESSOR_PAUSE: Duration = Duration::from_secs(5);
+/// How long a leader that was told to hand over can still write, unless its TTL is longer. Work
+/// that only stops at a failed write would otherwise never hand over.
+const HAND_OVER_TIME: Duration = Duration::from_secs(60);
 
 /// The state of the work that a hold protects, as the package reports it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,6 +73,8 @@ pub enum End {
 pub struct State {
     pub end: watch::Sender<Option<End>>,
     pub work: watch::Sender<Work>,
+    /// The work must stop for a better candidate. Until it has, it still leads and can write.
+    pub is_handing_over: watch::Sender<bool>,
     /// The package has released or dropped the hold.
     pub is_given_up: watch::Sender<bool>,
     /// The template for the hold's errors. Its message only names the lock or session; `failure`
@@ -94,6 +99,26 @@ impl State {
         let mut work = self.work.subscribe();
         let _ = work.wait_for(|work| *work != Work::Running).await;
         let _ = timeout(ttl, work.wait_for(|work| *work == Work::Idle)).await;
+    }
+
+    /// Fails during a hand-over, with the error that tells the work to stop.
+    pub fn may_go_on(&self) -> Result<()> {
+        if !*self.is_handing_over.borrow() {
+            return Ok(());
+        }
+        let message = format!("{} is handed over to a candidate with a higher priority", self.subject.message);
+        Err(Failure::new(self.subject.class, "handed_over", message))
+    }
+
+    /// Awaits `wait`, but fails as soon as a hand-over begins.
+    pub async fn until_hand_over(&self, wait: impl Future<Output = Result<()>>) -> Result<()> {
+        let mut is_handing_over = self.is_handing_over.subscribe();
+        tokio::select! {
+            biased;
+            result = wait => result?,
+            _ = is_handing_over.wait_for(|is_handing_over| *is_handing_over) => {}
+        }
+        self.may_go_on()
     }
 
     pub fn failure(&self, end: End) -> Failure {
@@ -128,7 +153,7 @@ impl Keeper {
                 Loss::HeldTooLong => HELD_TOO_LONG,
                 _ => SESSION_ENDED,
             }),
-            () = owned.outranked() => End::Lost(YIELDED),
+            () = owned.hand_over(&self.state) => End::Lost(YIELDED),
         });
         self.session.lock().take();
         let is_set = matches!(&owned, Owned::Lock(guard, _) if guard.claims().len() > 1);
@@ -159,7 +184,7 @@ impl Keeper {
         self.report.send_replace(Some(match (end, result) {
             (End::Lost(_), _) => Err(self.state.failure(end)),
             (_, Err(Error::NotHeld { .. } | Error::SessionLost { .. })) => Err(self.state.failure(End::Lost(REVOKED))),
-            (_, result) => result.map_err(Into::into),
+            (_, result) => result.map_err(Failure::from).and_then(|()| self.state.may_go_on()),
         }));
     }
 
@@ -229,9 +254,9 @@ impl Owned {
         }
     }
 
-    /// Waits until a leader should yield to a candidate with a higher priority. Never returns
-    /// unless the hold's purpose is `YieldsAfter`.
-    async fn outranked(&self) {
+    /// Tells a leader when to yield to a candidate with a higher priority, and returns if it takes
+    /// too long. Never returns unless the hold's purpose is `YieldsAfter`.
+    async fn hand_over(&self, state: &State) {
         let Self::Lock(guard, Purpose::YieldsAfter(after)) = self else { return pending().await };
         let mut has_warned = false;
         while let Err(error) = guard.successor(*after).await {
@@ -241,6 +266,8 @@ impl Owned {
             }
             sleep(SUCCESSOR_PAUSE).await;
         }
+        state.is_handing_over.send_replace(true);
+        sleep(HAND_OVER_TIME.max(guard.session().ttl())).await;
     }
 
     /// Releases the lock or closes the session. Fails only if the lock or session was already lost.

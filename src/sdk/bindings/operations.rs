@@ -44,6 +44,7 @@ pub fn start(context: Arc<Context>, operation: &str, arguments: Arguments) -> Bo
         "once" => claims::once(arguments).boxed(),
         "proclaim" => hold::proclaim(arguments).boxed(),
         "sleep" => hold::sleep(arguments).boxed(),
+        "stopping" => hold::stopping(arguments).boxed(),
         "ended" => hold::ended(arguments).boxed(),
         "released" => hold::released(arguments).boxed(),
         "fence" => async move { fence::statements(arguments) }.boxed(),

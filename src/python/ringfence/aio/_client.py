@@ -1,11 +1,13 @@
 """The client, its locks, sessions and elections, for asyncio."""
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import Any, Self, cast, overload
 
 from .._base import (
     BaseClient,
     BaseSession,
+    Name,
+    Names,
     OnLost,
     T,
     Target,
@@ -47,7 +49,7 @@ class Session(BaseSession, Hold):
 
     def lock(
         self,
-        name: Data,
+        name: Name,
         *,
         timeout: Seconds | None = None,
         shared: bool = False,
@@ -62,9 +64,9 @@ class Session(BaseSession, Hold):
 
     def lock_all(
         self,
-        names: Iterable[Data],
+        names: Names,
         *,
-        shared: Iterable[Data] = (),
+        shared: Names = (),
         timeout: Seconds | None = None,
         value: Data = b"",
         interrupt: bool = True,
@@ -133,7 +135,7 @@ class Client(BaseClient):
 
     def lock(
         self,
-        name: Data,
+        name: Name,
         *,
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
@@ -152,9 +154,9 @@ class Client(BaseClient):
 
     def lock_all(
         self,
-        names: Iterable[Data],
+        names: Names,
         *,
-        shared: Iterable[Data] = (),
+        shared: Names = (),
         ttl: Seconds = 10,
         timeout: Seconds | None = None,
         max_hold: Seconds | None = None,
@@ -186,12 +188,23 @@ class Client(BaseClient):
         return [to_holder(fields) for fields in await wait("holders", on=self._target(), name=name)]
 
     @overload
-    async def view(self, prefix: Data) -> View[str]: ...
+    async def view(self, prefix: Data, *, keep_last: bool = False) -> View[str]: ...
     @overload
-    async def view(self, prefix: Data, decode: Callable[[bytes], T]) -> View[T]: ...
-    async def view(self, prefix: Data, decode: Callable[[bytes], Any] = bytes.decode) -> View[Any]:
-        """Loads the keys below a prefix, and keeps them current. Values are text by default."""
-        view = View(self._target, prefix, decode)
+    async def view(
+        self, prefix: Data, decode: Callable[[bytes], T], *, keep_last: bool = False
+    ) -> View[T]: ...
+    async def view(
+        self,
+        prefix: Data,
+        decode: Callable[[bytes], Any] = bytes.decode,
+        *,
+        keep_last: bool = False,
+    ) -> View[Any]:
+        """Loads the keys below a prefix, and keeps them current. Values are text by default.
+
+        With `keep_last`, a key keeps its last good value while `decode` raises for its present one.
+        """
+        view = View(self._target, prefix, decode, keep_last)
         try:
             await wait("view_reach", on=view._handle())
         except BaseException:

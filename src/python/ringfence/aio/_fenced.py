@@ -1,21 +1,28 @@
 """Fenced transactions on the program's own connection, for asyncio."""
 
+import asyncio
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any, NamedTuple
 
 from .._base import BaseClaims, T
+from .._cutting import blaming_loss, cut_after_loss
 from .._fenced import (
+    DRAIN_PAUSE,
     MYSQL_BEGIN,
     MYSQL_PROBE,
     MYSQL_RESTORE,
     Fence,
-    is_from,
+    drivers_own,
+    executor,
     is_in_transaction,
+    is_mysql_connection,
     one_connection,
+    resolved,
     unusable,
 )
+from .._stand_in import Gate, is_from
 
 
 class _Driver(NamedTuple):
@@ -32,8 +39,6 @@ def _cursor_of(connection: Any) -> Callable[[str], Awaitable[None]]:
 
 
 def _sqlalchemy(connection: Any, fence: Fence) -> _Driver:
-    if hasattr(connection, "registry"):
-        connection = connection()  # A scoped session.
     if not hasattr(connection, "run_sync"):
         raise unusable(connection, "asynchronous")
     fence.require_idle(is_in_transaction(connection))
@@ -112,27 +117,48 @@ async def _driver(connection: Any, fence: Fence) -> _Driver:
     if not hasattr(connection, "__aenter__") or not hasattr(connection, "cursor"):
         raise unusable(connection, "asynchronous")
     execute = _cursor_of(connection)
-    if fence.database == "mysql":
+    if fence.database == "mysql" and is_mysql_connection(connection):
         with fence.step("idle"):
             await execute(MYSQL_PROBE)
         return _Driver(execute, _mysql_transaction(connection))
-    if not hasattr(connection, "info"):
-        raise unusable(connection, "psycopg, asyncpg or SQLAlchemy")
+    if fence.database == "mysql" or not hasattr(connection, "info"):
+        raise unusable(connection, fence.database)
     fence.require_idle(not connection.closed and connection.info.transaction_status)
     return _Driver(execute, _psycopg_transaction(connection))
 
 
 @asynccontextmanager
-async def fenced(lock: BaseClaims, connection: T, database: str) -> AsyncIterator[T]:
-    fence = Fence(lock, database)
-    execute, transaction = await _driver(connection, fence)
-    async with transaction:
-        with fence.step("check"):
-            for statement in fence.checks:
-                await execute(statement)
-        # The check may have waited for a former holder's transaction.
-        lock.check()
-        yield connection
-        with fence.step("verify"):
-            await execute(fence.verify)
-        lock.check()
+async def fenced(lock: BaseClaims, given: T, database: str) -> AsyncIterator[T]:
+    fence, gate, connection = Fence(lock, database), Gate(lock._check_owned), resolved(given)
+    with fence.alone_on(connection), blaming_loss(lock):
+        execute, transaction = await _driver(connection, fence)
+        async with transaction:
+            with fence.step("check"):
+                for statement in [*fence.checks, fence.mark]:
+                    await execute(statement)
+            is_orm = is_from("sqlalchemy", connection)
+            own = await connection.run_sync(drivers_own) if is_orm else connection
+            with cut_after_loss(lock, own):
+                # The check may have waited for a former holder's transaction.
+                lock._check_owned()
+                try:
+                    yield gate.stand_in(connection)
+                    gate.check()
+                finally:
+                    gate.is_closed = True
+                    while gate.is_busy():
+                        await asyncio.sleep(DRAIN_PAUSE)
+                with fence.step("verify"):
+                    await execute(fence.verify)
+            lock._check_owned()
+
+
+async def fence_within(lock: BaseClaims, target: object, database: str) -> None:
+    fence, execute = Fence(lock, database), executor(target, _cursor_of)
+    for step, statements in [("join", [fence.mark, fence.verify]), ("check", fence.checks)]:
+        with fence.step(step):
+            for statement in statements:
+                if not isinstance(result := execute(statement), Awaitable):
+                    raise TypeError("`execute` must be asynchronous, or use ringfence.Client")
+                await result
+    lock._check_owned()

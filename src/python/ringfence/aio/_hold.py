@@ -28,7 +28,7 @@ class Hold(BaseHold):
             return False
         try:
             self._adopt(taker)
-            inbox().start("ended", {"on": self._target()}, self._ended)
+            inbox().start("stopping", {"on": self._target()}, self._stopping)
         except BaseException:
             self._end()
             raise
@@ -38,10 +38,22 @@ class Hold(BaseHold):
         self._end()
         await wait("released", on=self._target())
 
-    def _ended(self, outcome: list[Any]) -> None:
+    def _caller(self) -> object:
+        try:
+            return asyncio.current_task()
+        except RuntimeError:
+            return None
+
+    def _stopping(self, outcome: list[Any]) -> None:
         if self._record_end(outcome):
             # On its own, a callback that fails can't keep other calls from being delivered.
             asyncio.get_running_loop().call_soon(self._run_callback)
+            self._cancel()
+        if self._is_handing_over():
+            inbox().start("ended", {"on": self._target()}, self._ended)
+
+    def _ended(self, outcome: list[Any]) -> None:
+        if self._record_end(outcome):
             self._cancel()
 
     def _run_callback(self) -> None:
@@ -51,6 +63,8 @@ class Hold(BaseHold):
             task.add_done_callback(_callbacks.discard)
 
     def _cancel(self) -> None:
+        if self._cancelled or (self._is_handing_over() and self._task in self._warned):
+            return
         if self._task is not None and self._interrupts:
             self._cancelled = self._task.cancel()
 

@@ -5,9 +5,10 @@ from contextlib import AbstractAsyncContextManager
 from functools import wraps
 from typing import Any, Self
 
-from .._base import BaseClaims, BaseLock, BaseLocks, BaseTerm, P, T, check_decorated
+from .._base import BaseClaims, BaseLock, BaseLocks, BaseTerm, P, T, allowing_hand_over
 from .._types import Data, Database, Seconds
-from ._fenced import fenced
+from ..errors import LockLostError
+from ._fenced import fence_within, fenced
 from ._hold import Hold
 from ._kv import Kv
 from ._loop import wait
@@ -17,7 +18,7 @@ class _Claims(BaseClaims, Hold):
     @property
     def kv(self) -> Kv:
         """Keys whose writes take effect once, and only while this lock is held."""
-        self.check()
+        self._check_owned()
         return Kv(self._target)
 
     async def acquire(self) -> Self:
@@ -27,17 +28,31 @@ class _Claims(BaseClaims, Hold):
 
     async def release(self) -> None:
         """Releases the lock. Raises `LockLostError` if it was lost before."""
-        await self._release()
+        with allowing_hand_over():
+            await self._release()
 
     async def sleep(self, duration: Seconds | None = None) -> None:
         """Sleeps, by default without end. Raises `LockLostError` as soon as the lock is gone."""
-        await wait("sleep", on=self._target(), duration=duration)
+        try:
+            await wait("sleep", on=self._target(), duration=duration)
+        except LockLostError:
+            self._state()
+            raise
+
+    async def fence(self, execute: object, database: Database) -> None:
+        """Makes sure that the caller's open transaction can't commit after one of a later holder.
+
+        `execute` is the transaction's connection, session or cursor, or a function that runs one
+        statement there. Call this first in the transaction, and let its errors roll that back.
+        """
+        await fence_within(self, execute, database)
 
     def fenced(self, connection: T, database: Database) -> AbstractAsyncContextManager[T]:
         """Runs a block in a transaction that can't commit after one of a later holder.
 
         It begins the transaction, checks the token, and commits after the block. A refusal raises
-        `LockLostError`. The database needs the output of `ringfence fence sql`.
+        `LockLostError`. The database needs the output of `ringfence fence sql`. The block gets a
+        stand-in for the connection, which refuses statements once the transaction has ended.
         """
         return fenced(self, connection, database)
 
@@ -45,11 +60,16 @@ class _Claims(BaseClaims, Hold):
         self, function: Callable[P, Coroutine[Any, Any, T]]
     ) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorates a function: each call takes a lock with these arguments."""
-        check_decorated(function, is_async=True)
+        from .._decorator import LockPerCall  # Its `inspect` is slow to import.
+
+        if isinstance(function, staticmethod | classmethod):
+            method: Any = function
+            return type(method)(self(method.__func__))  # type: ignore[no-any-return]
+        lock_for = LockPerCall(self, function, is_async=True)
 
         @wraps(function)
         async def locked(*arguments: P.args, **keywords: P.kwargs) -> T:
-            async with self._fresh():
+            async with lock_for(*arguments, **keywords):
                 result = await function(*arguments, **keywords)
             return result
 

@@ -1,0 +1,215 @@
+"""Stand-ins for a fenced connection, and for the cursors and queries that come from it.
+
+Threads and tasks can outlive the block that started them. Their statements would then run outside
+the transaction, so the stand-ins refuse them.
+"""
+
+import re
+from collections.abc import Awaitable, Callable, Generator
+from functools import cache, partial
+from threading import get_ident
+from types import BuiltinMethodType, CoroutineType, MethodType
+from typing import Any
+
+from .errors import RingfenceError
+
+_LIBRARIES = (
+    "aiomysql",
+    "asyncmy",
+    "asyncpg",
+    "django.db",
+    "mysql",
+    "psycopg",
+    "pymysql",
+    "sqlalchemy",
+)
+# Classes of those libraries whose objects can send statements.
+_SENDERS = (
+    "connection",
+    "cursor",
+    "cursorwrapper",
+    "preparedstatement",
+    "query",
+    "session",
+    "_contextmanager",
+)
+# Methods that still work after the transaction, because they can't write.
+_HARMLESS = ("__", "close", "fetchall", "fetchone", "in_", "is_")
+_SPECIAL = [
+    "enter",
+    "exit",
+    "aenter",
+    "aexit",
+    "iter",
+    "next",
+    "aiter",
+    "anext",
+    "call",
+    "contains",
+    "getitem",
+]
+# MySQL commits when another transaction begins.
+_ENDS = r"(?i)\s*(begin|start|commit|end|abort|rollback(?!(\s+\w+)?\s+to\b))\b"
+
+
+class Gate:
+    """Lets the statements of one transaction through, until that ends."""
+
+    def __init__(self, check_lock: Callable[[], None]) -> None:
+        self._check_lock = check_lock
+        self.is_closed = False
+        # The calls under way, each with its thread, or with 0 if it is awaited.
+        self._calls: dict[object, int] = {}
+
+    def is_busy(self) -> bool:
+        """True while another thread or task is in a call, which must end before the transaction."""
+        return bool(set(self._calls.copy().values()) - {get_ident()})
+
+    def check(self) -> None:
+        if self.is_closed:
+            error = RingfenceError(
+                "the fenced transaction ended before its work did; "
+                "wait for all statements inside the block, and don't commit or roll back there"
+            )
+            error.code = "fence_ended"
+            raise error
+
+    def guard(self, value: Any) -> Any:
+        """Returns a stand-in if `value` can send statements."""
+        kind: type = type(value)
+        return self.stand_in(value) if _sends(kind) else value
+
+    def stand_in(self, real: Any) -> Any:
+        kind: type = type(real)
+        return _stand_in_class(kind)(real, self)
+
+    def call(self, real: Any, name: str, /, *arguments: Any, **keywords: Any) -> Any:
+        # asyncpg's `fetchmany` runs a statement, and a cursor's doesn't.
+        is_harmless = name.startswith(_HARMLESS) or (
+            name == "fetchmany" and hasattr(real, "fetchone")
+        )
+        if name in ("begin", "commit", "rollback") or _ends_transaction(name, arguments):
+            self.is_closed = True
+        self._calls[call := object()] = get_ident()
+        try:
+            self._admit(is_harmless)
+            if name == "cursor" and is_from("psycopg2", real):
+                return self._psycopg2_cursor(real, *arguments, **keywords)
+            result = getattr(real, name)(*arguments, **keywords)
+        finally:
+            del self._calls[call]
+        if isinstance(result, CoroutineType):
+            return self.awaited(result, is_harmless)
+        return self.guard(result)
+
+    async def awaited(self, work: Awaitable[object], is_harmless: bool) -> Any:
+        self._calls[call := object()] = 0
+        try:
+            self._admit(is_harmless)
+            return self.guard(await work)
+        finally:
+            del self._calls[call]
+            if isinstance(work, CoroutineType):
+                work.close()
+
+    def _admit(self, is_harmless: bool) -> None:
+        if not is_harmless:
+            self.check()
+            self._check_lock()
+
+    def _psycopg2_cursor(
+        self,
+        connection: Any,
+        name: object = None,
+        cursor_factory: Any = None,
+        *rest: Any,
+        **more: Any,
+    ) -> Any:
+        """The helpers of psycopg 2 accept only real cursors, so this makes one of a subclass."""
+        base: type = cursor_factory or type(connection.cursor())
+        cursor = connection.cursor(name, _psycopg2_class(base), *rest, **more)
+        cursor._gate = self
+        return cursor
+
+
+@cache
+def _psycopg2_class(base: type) -> type:
+    def method(name: str) -> Callable[..., Any]:
+        return lambda self, *rest, **more: self._gate.call(super(kind, self), name, *rest, **more)
+
+    names = ["execute", "executemany", "callproc", "copy_expert", "copy_from"]
+    kind: Any = type(base.__name__, (base,), {name: method(name) for name in names})
+    return kind  # type: ignore[no-any-return]
+
+
+class _StandIn:
+    _real: Any
+    _gate: Gate
+
+    def __init__(self, real: object, gate: Gate) -> None:
+        vars(self).update(_real=real, _gate=gate)
+
+    def __getattr__(self, name: str) -> Any:
+        value = getattr(self._real, name)
+        if name.startswith("_"):
+            return value
+        if isinstance(value, MethodType | BuiltinMethodType):
+            return partial(self._gate.call, self._real, name)
+        return self._gate.guard(value)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._real, name, value)
+
+    def __eq__(self, other: object) -> bool:
+        return bool(self._real == unwrapped(other))
+
+    def __hash__(self) -> int:
+        return hash(self._real)
+
+    def __repr__(self) -> str:
+        return f"<fenced {self._real!r}>"
+
+    def __str__(self) -> str:
+        return str(self._real)
+
+    def _await(self) -> Generator[Any, None, Any]:
+        return self._gate.awaited(self._real, is_harmless=False).__await__()
+
+
+@cache
+def _stand_in_class(kind: type) -> type:
+    """Returns a class that passes `isinstance` for `kind`, and has its special methods."""
+
+    def method(name: str) -> Callable[..., Any]:
+        return lambda self, *rest, **more: self._gate.call(self._real, name, *rest, **more)
+
+    names = {f"__{name}__" for name in _SPECIAL} & set(dir(kind))
+    members: dict[str, object] = {name: method(name) for name in names}
+    members["__class__"] = property(lambda self: self._real.__class__)
+    if hasattr(kind, "__await__"):
+        members["__await__"] = _StandIn._await
+    return type(kind.__name__, (_StandIn,), members)
+
+
+def _sends(kind: type) -> bool:
+    return any(
+        one.__module__.lower().startswith(_LIBRARIES) and one.__name__.lower().endswith(_SENDERS)
+        for one in kind.__mro__
+    )
+
+
+def _ends_transaction(method: str, arguments: tuple[object, ...]) -> bool:
+    if not arguments or not method.startswith(("exec", "query")):
+        return False
+    statement = getattr(arguments[0], "text", arguments[0])
+    return isinstance(statement, str) and re.match(_ENDS, statement) is not None
+
+
+def is_from(package: str, connection: object) -> bool:
+    return any(
+        kind.__module__.partition(".")[0] == package for kind in connection.__class__.__mro__
+    )
+
+
+def unwrapped(connection: Any) -> Any:
+    return connection._real if isinstance(connection, _StandIn) else connection
