@@ -9,7 +9,7 @@
 //! - Level 2 adds nested transactions, attached sessions, users and roles.
 //! - Level 3 adds the tree of nodes, and keys that expire.
 //! - Level 4 adds the instance id, a superuser for the tree, and larger limits for the tree.
-//! - Level 5 adds the calls of a claim.
+//! - Level 5 adds the calls of a claim, and wide transactions.
 
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
@@ -41,6 +41,9 @@ pub const LEVEL_LARGE_TREE: u32 = 4;
 
 /// The level at which a claim keeps the ids of the calls that asked for it.
 pub const LEVEL_CALLS: u32 = 5;
+
+/// The level that adds [wide transactions](crate::limits::TXN_WIDE_PARTS_MAX).
+pub const LEVEL_WIDE: u32 = 5;
 
 /// Returns the format number of snapshots and data directories at a level. An older release that
 /// finds a higher format number asks for an upgrade, instead of reporting unknown records as

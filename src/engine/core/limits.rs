@@ -16,6 +16,12 @@ pub const TXN_OPS_MAX: usize = 128;
 /// Maximum total number of comparisons and operations in a transaction and all its nested
 /// transactions. Each nested transaction may have up to [`TXN_OPS_MAX`] operations per branch.
 pub const TXN_NESTED_MAX: usize = 4096;
+/// Maximum total number of comparisons and operations in a *wide* transaction, from level 5 on. A
+/// transaction is wide if it compares an expiry time, and has a list longer than [`TXN_OPS_MAX`].
+/// Only Redis' protocol builds those. The limit lets one script renew 10 000 keys.
+pub const TXN_WIDE_PARTS_MAX: usize = 1 << 15;
+/// Maximum bytes of a wide transaction, which names each of its keys up to three times.
+pub const TXN_WIDE_BYTES_MAX: usize = 4 << 20;
 /// Maximum nesting depth of transactions. Protobuf refuses messages that are nested 100 deep, and
 /// each nested transaction adds two layers of messages.
 pub const TXN_DEPTH_MAX: usize = 16;

@@ -2,7 +2,7 @@
 //! are needed because each inner list of operations may be as long as the outer list.
 
 use bytes::Bytes;
-use ringfence_core::limits::{COMPARE_KEYS_MAX, SORT_KEYS_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
+use ringfence_core::limits::{COMPARE_KEYS_MAX, SORT_KEYS_MAX, TXN_NESTED_MAX, TXN_OPS_MAX, TXN_WIDE_PARTS_MAX};
 use ringfence_core::query::{Range, Select, Sort, Stats};
 use ringfence_core::{Command, Compare, Entry, Op, Put, Refusal, Relation, Reply, Span, State, Target, Txn};
 
@@ -75,4 +75,20 @@ fn the_number_of_sorted_keys_is_limited() {
     assert!(apply(&mut state, list(vec![sorted()])).is_ok());
     apply(&mut state, list(vec![Op::Put(Put::new("one more", ""))])).unwrap();
     refuses(&mut state, list(vec![Op::Put(Put::new("another", "")), sorted()]), "keys to sort");
+}
+
+#[test]
+fn only_a_transaction_that_compares_expiry_times_may_be_wide_and_only_from_level_5() {
+    let mut state = state(0);
+    let raise = |level| Entry { requests: vec![Command::RaiseLevel { level }.into()], ..Entry::default() };
+    let wide = |target, compares| Txn {
+        compare: vec![Compare::new("a".into(), Relation::Equal, target); compares],
+        ..list(vec![Op::Put(Put::new("a", ""))])
+    };
+    state.apply(&raise(4));
+    refuses(&mut state, wide(Target::End(0), TXN_OPS_MAX + 1), "comparisons or operations");
+    state.apply(&raise(5));
+    refuses(&mut state, wide(Target::Version(0), TXN_OPS_MAX + 1), "comparisons or operations");
+    refuses(&mut state, wide(Target::End(0), TXN_WIDE_PARTS_MAX), "comparisons and operations");
+    assert!(apply(&mut state, wide(Target::End(0), TXN_WIDE_PARTS_MAX - 1)).is_ok());
 }

@@ -10,8 +10,11 @@ use crate::check::{
 };
 use crate::claim_keys::split_claim_key;
 use crate::command::{Compare, Delete, Op, Put, PutClaim, PutEnd, SetEnd, Span, Target, Txn};
-use crate::levels::LEVEL_ETCD;
-use crate::limits::{self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX};
+use crate::levels::{LEVEL_ETCD, LEVEL_WIDE};
+use crate::limits::{
+    self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX, TXN_WIDE_BYTES_MAX,
+    TXN_WIDE_PARTS_MAX,
+};
 use crate::query::Select;
 use crate::refusal::Refusal;
 use crate::span::{Interval, IntervalSet};
@@ -19,15 +22,25 @@ use crate::span::{Interval, IntervalSet};
 /// Validates a transaction. If `only_reads` is true, the transaction must not write, but its ranges
 /// may read at past revisions.
 pub(crate) fn check_txn(txn: &Txn, level: u32, only_reads: bool) -> Result<(), Refusal> {
-    let mut checking = Checking { level, only_reads, parts: 0, bytes: 0 };
+    let (list_max, parts_max, bytes_max) = match level >= LEVEL_WIDE && is_wide(txn) {
+        true => (TXN_WIDE_PARTS_MAX, TXN_WIDE_PARTS_MAX, TXN_WIDE_BYTES_MAX),
+        false => (TXN_OPS_MAX, TXN_NESTED_MAX, REQUEST_BYTES_MAX),
+    };
+    let mut checking = Checking { level, only_reads, list_max, parts_max, parts: 0, bytes: 0 };
     checking.txn(txn, 1)?;
-    check_limit("request bytes", checking.bytes, REQUEST_BYTES_MAX)
+    check_limit("request bytes", checking.bytes, bytes_max)
+}
+
+fn is_wide(Txn { compare, then, .. }: &Txn) -> bool {
+    compare.len().max(then.len()) > TXN_OPS_MAX && compare.iter().any(|it| matches!(it.target, Target::End(_)))
 }
 
 /// The running totals for a transaction, including its nested transactions.
 struct Checking {
     level: u32,
     only_reads: bool,
+    list_max: usize,
+    parts_max: usize,
     /// The number of comparisons and operations.
     parts: usize,
     /// The bytes of keys and values.
@@ -39,10 +52,10 @@ impl Checking {
         let Txn { compare, then, otherwise } = txn;
         check_limit("depth of transactions", depth, TXN_DEPTH_MAX)?;
         for count in [compare.len(), then.len(), otherwise.len()] {
-            check_limit("comparisons or operations", count, TXN_OPS_MAX)?;
+            check_limit("comparisons or operations", count, self.list_max)?;
             self.parts += count;
         }
-        check_limit("comparisons and operations", self.parts, TXN_NESTED_MAX)?;
+        check_limit("comparisons and operations", self.parts, self.parts_max)?;
         for compare in compare {
             self.bytes += check_compare(compare, self.level)?;
         }
