@@ -72,7 +72,7 @@ impl Service {
     pub fn admit_read(&self, request: &dyn Guarded) -> Result<()> {
         #[cfg(not(madsim))]
         self.member().history.reads.add_one();
-        self.quotas().request(self.principal())?;
+        self.count_request()?;
         self.check_locally(request)
     }
 

@@ -82,6 +82,7 @@ pub mod state_bound;
 pub mod streams;
 pub mod trace;
 pub mod underway;
+pub mod upkeep;
 mod usage;
 #[cfg(not(madsim))]
 pub mod visible;

@@ -48,6 +48,11 @@ impl Members {
         self.node.leadership()
     }
 
+    /// Waits until the leadership differs from `seen`. Cancel safe.
+    pub async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
+        self.node.leadership_changed(seen).await
+    }
+
     /// Whether this member has no leader, and an election won't soon give it one. If so, a protocol
     /// should refuse those clients that would rather try another member than wait.
     pub fn is_leaderless(&self) -> bool {

@@ -44,6 +44,8 @@ pub enum Freshness {
 pub struct Service {
     shared: Arc<Shared>,
     principal: Principal,
+    /// Requests count against the caller's rate.
+    counts: bool,
 }
 
 struct Shared {
@@ -300,7 +302,22 @@ impl Service {
     }
 
     pub(crate) fn for_principal(&self, principal: Principal) -> Self {
-        Self { shared: self.shared.clone(), principal }
+        Self { shared: self.shared.clone(), principal, counts: true }
+    }
+
+    /// Returns a service whose requests don't count against the caller's rate. It is for a protocol
+    /// that calls [`Service::count_request`] itself, because it combines its clients' requests.
+    #[must_use]
+    pub fn uncounted(&self) -> Self {
+        Self { counts: false, ..self.clone() }
+    }
+
+    /// Counts one request against the caller's rate.
+    ///
+    /// # Errors
+    /// [`ServiceError::Bounded`].
+    pub fn count_request(&self) -> Result<()> {
+        if self.counts { self.quotas().request(&self.principal) } else { Ok(()) }
     }
 
     /// The caller.
@@ -335,6 +352,11 @@ impl Service {
     pub fn leaving(&self) -> BoxFuture<'static, Leaving> {
         let shared = self.shared.clone();
         Box::pin(async move { shared.member.leaving().await })
+    }
+
+    /// Whether this member was told to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.member().stopping.is_stopping()
     }
 
     /// Resolves when this member stops. Use it for streams that can continue without a quorum.
@@ -382,7 +404,7 @@ impl Callers {
             #[cfg(not(madsim))]
             identities,
         };
-        Self(Service { shared: Arc::new(shared), principal: Principal::default() })
+        Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true })
     }
 
     /// The service for callers without credentials.

@@ -60,7 +60,7 @@ impl Service {
     /// rate.
     pub(crate) async fn count(&self) -> Result<()> {
         self.taking_part().await?;
-        self.quotas().request(self.principal())
+        self.count_request()
     }
 
     /// Counts a write against the caller's rate, and checks the write's limits.

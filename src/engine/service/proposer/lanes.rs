@@ -14,6 +14,7 @@ use ringfence_core::{
 use ringfence_replica::Replica;
 
 use super::{group::Size, queue::Queue};
+use crate::upkeep;
 
 /// Maximum number of a lane's entries in flight.
 pub const RUNNERS_MAX: usize = 4;
@@ -53,8 +54,8 @@ impl Kind {
             | Command::SetPermits { .. }
             | Command::Proclaim { .. } => Self::Claim,
             // These transactions are really lock operations: etcd's clients use a transaction to
-            // join a lock's queue, and Redis' clients use one to extend a lock's expiry.
-            Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) => Self::Claim,
+            // join a lock's queue, and Redis' clients use one to renew or release a lock.
+            Command::Txn(txn) if txn.joins_queue() || only_moves_ends(txn) || upkeep::is_marked(command) => Self::Claim,
             Command::Txn(txn) => txn.released_key().map_or(Self::Data, |key| Self::of_deletion(key, replica, leads)),
             Command::Tree(_)
             | Command::ChangeAccess(_)

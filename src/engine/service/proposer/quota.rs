@@ -9,7 +9,7 @@
 //!
 //! Renewals, and requests that free memory, are always allowed. Locks, elections and sessions may
 //! exceed the bound by an eighth, so that coordination continues when another client has filled the
-//! state with keys.
+//! state with keys. Redis' [unlocks](crate::upkeep) have another eighth.
 
 use std::{
     collections::BTreeSet,
@@ -29,7 +29,10 @@ use ringfence_replica::Replica;
 use tokio::time::sleep;
 
 use super::{PATIENCE, Replies, WriteError};
-use crate::state_bound::{Bound, StateBound};
+use crate::{
+    state_bound::{Bound, StateBound},
+    upkeep,
+};
 
 /// An upper bound on the bytes in flight. While the state is at least this far below its limit,
 /// requests are admitted without measuring them.
@@ -146,7 +149,7 @@ impl Quota {
             // it only gets the first attempt's stored reply.
             let id = request.id.map(|id| (id.session, id.sequence));
             let is_known = id.is_some_and(|id| underway.ids.contains(&id));
-            let limit = growth.limit(&request.command, bound.bytes);
+            let limit = growth.limit(&request, bound.bytes);
             if is_known || growth.is_none() || underway.bytes.saturating_add(growth.total) <= limit {
                 reserved.bytes += growth.bytes;
                 reserved.ids.extend(id.filter(|_| !is_known));
@@ -192,8 +195,12 @@ impl Growth {
         self.bytes == 0 || self.keys.is_lt()
     }
 
-    /// Returns the size up to which this command may grow the state.
-    fn limit(&self, command: &Command, bound: u64) -> u64 {
+    /// Returns the size up to which this request may grow the state.
+    fn limit(&self, Request { command, id, .. }: &Request, bound: u64) -> u64 {
+        if upkeep::is_marked(command) {
+            // Stored replies can fill the first eighth. The member then resends without an id.
+            return bound.saturating_add(bound / if id.is_some() { 8 } else { 4 });
+        }
         let is_key = self.keys.is_gt()
             && match command {
                 Command::Txn(_) => true,
