@@ -10,7 +10,7 @@ use crate::reply::{Error, Reply};
 pub const NO_LOGIN: Error = Error::fixed("NOAUTH Authentication required.");
 
 /// Why a command has no ordinary reply.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Failure {
     /// The command changed nothing.
     Refused(Error),
@@ -58,9 +58,7 @@ impl From<ServiceError> for Failure {
     fn from(error: ServiceError) -> Self {
         Self::Refused(match &error {
             _ if error.may_be_done() => return Self::Close,
-            ServiceError::Refused(Refusal::ReplyNotKept { .. })
-            | ServiceError::Read(ReadError::Stopping)
-            | ServiceError::UnexpectedReply => return Self::Close,
+            ServiceError::Refused(Refusal::ReplyNotKept { .. }) | ServiceError::UnexpectedReply => return Self::Close,
             ServiceError::Write(WriteError::StateFull { .. }) | ServiceError::Full { .. } => {
                 Error::new(format!("OOM {error}"))
             }

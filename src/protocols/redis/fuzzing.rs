@@ -1,15 +1,15 @@
 //! Runs jobs on a state without a cluster, for fuzzers and unit tests.
 
 use bytes::{Bytes, BytesMut};
-use ringfence_core::{Command, Entry, Refusal, State, levels::LEVEL_TREE};
+use ringfence_core::{Command, Entry, Refusal, State, levels::LEVEL_NEWEST};
 
 use crate::{
-    budget::Budget,
+    batch::Batch,
+    budget::{Budget, Tier},
     commands,
-    executor::explain,
-    job::{Draft, Job, Step, Work, took_effect},
-    overlay::Surroundings,
-    reply::Reply,
+    draft::{Draft, took_effect},
+    job::{Job, Step, Work},
+    reply::{Error, Reply},
     request::Parser,
     sandbox::Script,
     subscribers::Subscribers,
@@ -26,7 +26,7 @@ pub fn redis_requests(bytes: &[u8]) {
     let mut alone = Alone::new();
     for mut words in requests {
         if let Ok(command) = commands::find(&words.remove(0), &words) {
-            let reply = alone.run(Work::One(Step::Command(command, words)), Budget::small());
+            let reply = alone.run(Work::One(Step::Command(command, words)), Budget::of(Tier::Small));
             [false, true].into_iter().for_each(|resp3| reply.encode(resp3, &mut BytesMut::new()));
         }
     }
@@ -39,7 +39,7 @@ pub fn redis_requests(bytes: &[u8]) {
 pub fn redis_scripts(bytes: &[u8]) {
     let (keys, arguments) = (vec!["a".into(), "b".into()], vec!["owner".into(), "1000".into()]);
     let script = Script { source: Bytes::copy_from_slice(bytes), keys, arguments, writes: true };
-    Alone::new().run(Work::One(Step::Script(script)), Budget::small()).encode(true, &mut BytesMut::new());
+    Alone::new().run(Work::One(Step::Script(script)), Budget::of(Tier::Small)).encode(true, &mut BytesMut::new());
 }
 
 fn parse(bytes: &[u8], piece_bytes: usize) -> Vec<Vec<Bytes>> {
@@ -65,8 +65,12 @@ pub(crate) struct Alone {
 
 impl Alone {
     pub fn new() -> Self {
+        Self::at_level(LEVEL_NEWEST)
+    }
+
+    pub fn at_level(level: u32) -> Self {
         let mut alone = Self { state: State::default(), clock_ms: 1000 };
-        assert!(alone.apply(Command::RaiseLevel { level: LEVEL_TREE }).is_ok());
+        assert!(alone.apply(Command::RaiseLevel { level }).is_ok());
         alone
     }
 
@@ -76,16 +80,17 @@ impl Alone {
     }
 
     pub fn draft(&self, work: Work, budget: Budget) -> Draft {
-        let around = Surroundings { state: &self.state, is_allowed: &|_| true, subscribers: &Subscribers::default() };
-        Job { database: 0, work }.run(around, budget)
+        let mut batch = Batch::new(self.state.clone());
+        batch.add(batch.run(&Job { database: 0, work }, &|_| true, &Subscribers::default(), budget));
+        batch.finish()
     }
 
     pub fn run(&mut self, work: Work, budget: Budget) -> Reply {
-        let draft = self.draft(work, budget);
-        match self.apply(Command::Txn(draft.transaction())) {
+        let mut draft = self.draft(work, budget);
+        match self.apply(Command::Txn(draft.transaction(None))) {
             Ok(ringfence_core::Reply::Txn(reply)) => assert!(took_effect(&reply)),
             other => assert!(matches!(other, Err(Refusal::LimitExceeded { .. })), "{other:?}"),
         }
-        draft.reply.map_err(explain).into()
+        draft.outcomes.remove(0).reply.map_err(Error::from).into()
     }
 }

@@ -1,15 +1,15 @@
-//! Runs a job on one state, and turns the result into a transaction.
+//! Runs a job on one state.
 
 use bytes::Bytes;
-use ringfence_core::{Compare, Op, OpReply, Relation, Span, State, Target, Txn, TxnReply, limits::TXN_OPS_MAX};
-use ringfence_service::authorization::{Guarded, Need};
 
 use crate::{
     budget::Budget,
+    changes::{Changes, Versions},
     commands::Command,
-    overlay::{Halt, Overlay, Seen, Surroundings, Version, Versions, key_of},
+    overlay::{Halt, Overlay, Seen, Surroundings, key_of},
     reply::{Answer, OK, Reply},
     sandbox::{self, Script},
+    upkeep::is_upkeep,
 };
 
 pub enum Step {
@@ -35,16 +35,33 @@ pub struct Job {
     pub work: Work,
 }
 
-/// The result of running a job once. It stays valid as long as the keys that the job read don't
-/// change.
-pub struct Draft {
+/// The result of running a job once.
+pub struct Run {
+    pub outcome: Outcome,
+    pub seen: Seen,
+    pub changes: Changes,
+    /// See [`Overlay::must_wait`].
+    pub must_wait: bool,
+}
+
+/// The part of a run that concerns the job's connection.
+pub struct Outcome {
     pub reply: Result<Reply, Halt>,
     /// The connection's selected database after the job.
     pub database: u8,
-    pub seen: Seen,
-    /// The changed keys, sorted. The keys of channels aren't included.
-    pub changed: Vec<Bytes>,
-    pub ops: Vec<Op>,
+    pub kind: Kind,
+    /// The versions that a `WATCH` has read.
+    pub watched: Versions,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// A command that doesn't use the state, such as `PING`.
+    Local,
+    Read,
+    Write,
+    /// See [`crate::upkeep`].
+    Upkeep,
 }
 
 impl Step {
@@ -65,7 +82,7 @@ impl Step {
 }
 
 impl Job {
-    pub fn run(&self, around: Surroundings<'_>, budget: Budget) -> Draft {
+    pub fn run(&self, around: Surroundings<'_>, budget: Budget) -> Run {
         let mut overlay = Overlay::new(around, self.database, budget);
         let reply = match &self.work {
             Work::One(step) => step.run(&mut overlay).into(),
@@ -79,59 +96,15 @@ impl Job {
         if reply.is_err() {
             overlay.changes = Default::default();
         }
-        let (seen, changed, ops) = overlay.finish();
-        Draft { reply, database, seen, changed, ops }
-    }
-}
-
-impl Draft {
-    pub fn is_valid_in(&self, state: &State) -> bool {
-        self.seen.keys.iter().all(|(key, version)| Version::of(state, key) == *version)
-    }
-
-    /// Builds the transaction that commits this draft. A transaction's lists have a length limit,
-    /// so long lists are split across nested transactions. All operations are placed below the
-    /// innermost comparisons, so they run only if every comparison holds.
-    pub fn transaction(&self) -> Txn {
-        let mut compare = Vec::with_capacity(2 * self.seen.keys.len());
-        for (key, Version { revision, end_ms }) in &self.seen.keys {
-            compare.push(Compare::new(key.clone(), Relation::Equal, Target::ModRevision(*revision)));
-            #[cfg(madsim)]
-            ringfence_probes::plant!(RedisEndNotCompared => continue);
-            if *revision != 0 {
-                compare.push(Compare::new(key.clone(), Relation::Equal, Target::End(*end_ms)));
-            }
-        }
-        // Require that no key was created under a prefix since the job listed that prefix.
-        // Otherwise two jobs could both find no key there, and both create one.
-        let is_listed = Target::CreateRevision(self.seen.listed_at + 1);
-        compare.extend(self.seen.lists.iter().map(|prefix| Compare {
-            span: Span::Prefix(prefix.clone()),
-            ..Compare::new(Bytes::new(), Relation::Less, is_listed.clone())
-        }));
-        let then = match self.ops.len() {
-            ..=TXN_OPS_MAX => self.ops.clone(),
-            _ => {
-                self.ops.chunks(TXN_OPS_MAX).map(|ops| Op::Txn(Txn { then: ops.to_vec(), ..Txn::default() })).collect()
-            }
+        let Overlay { seen, changes, must_wait, .. } = overlay;
+        let is_command = matches!(self.work, Work::One(Step::Command(..) | Step::Compile(_) | Step::Answered(_)));
+        let kind = match () {
+            () if is_upkeep(&changes) => Kind::Upkeep,
+            () if !changes.messages.is_empty() || changes.written().next().is_some() => Kind::Write,
+            () if is_command && seen.keys.is_empty() && seen.lists.is_empty() && !seen.clock => Kind::Local,
+            () => Kind::Read,
         };
-        let mut lists = compare.chunks(TXN_OPS_MAX).map(<[Compare]>::to_vec);
-        let innermost = Txn { compare: lists.next().unwrap_or_default(), then, ..Txn::default() };
-        lists.fold(innermost, |inner, compare| Txn { compare, then: vec![Op::Txn(inner)], ..Txn::default() })
-    }
-}
-
-/// Whether all comparisons of a draft's transaction held.
-pub fn took_effect(reply: &TxnReply) -> bool {
-    match reply.results.first() {
-        Some(OpReply::Txn(inner)) => took_effect(inner),
-        _ => reply.succeeded,
-    }
-}
-
-impl Guarded for Draft {
-    fn needs(&self) -> Vec<Need> {
-        let keys = self.seen.keys.keys().cloned().map(Span::Key);
-        keys.chain(self.seen.lists.iter().cloned().map(Span::Prefix)).map(Need::Read).collect()
+        let watched = if matches!(self.work, Work::One(Step::Watch(_))) { seen.keys.clone() } else { Versions::new() };
+        Run { outcome: Outcome { reply, database, kind, watched }, seen, changes, must_wait }
     }
 }

@@ -2,11 +2,12 @@
 //! key `redis/0/x`, and a Redis TTL is stored as the key's expiry time.
 //!
 //! **Jobs.** A command, an `EXEC` or a script is one *job*. The member runs the job on an
-//! *overlay*, which collects writes without changing the replica. The result is a *draft*: the
-//! reply, the keys that the job read, and the job's changes. If the draft has no changes, the
+//! *overlay*, which collects writes without changing the replica. The jobs of a pipeline, or those
+//! that wait for the same key, run one after another in a *batch*. The result is a *draft*: the
+//! replies, the keys that the jobs read, and their changes. If the draft has no changes, the
 //! member replies once it has caught up with the cluster. A draft with changes becomes one
-//! transaction, which checks that every key that the job read is unchanged. If that check fails,
-//! the job runs again.
+//! transaction, which checks that every key that the jobs read is unchanged. If that check fails,
+//! the jobs run again.
 //!
 //! **Invariants.**
 //!
@@ -20,14 +21,18 @@
 //! | files | purpose |
 //! |---|---|
 //! | `request`, `reply`, `numbers`, `glob` | parse and encode the protocol |
-//! | `value`, `overlay`, `budget`, `commands`, `sandbox`, `job` | run a job, without any waiting |
-//! | `turns`, `executor`, `failure` | make a job take effect |
+//! | `value`, `changes`, `overlay`, `budget`, `commands`, `sandbox`, `job` | run one job |
+//! | `upkeep`, `batch`, `draft` | turn jobs into a transaction |
+//! | `executor`, `failure` | make jobs take effect |
 //! | `scripts`, `subscribers`, `sentinel`, `shared` | hold the state that connections share |
 //! | `socket`, `connection` | serve one connection |
 
+mod batch;
 mod budget;
+mod changes;
 mod commands;
 mod connection;
+mod draft;
 mod executor;
 mod failure;
 pub mod fuzzing;
@@ -46,7 +51,7 @@ mod socket;
 mod subscribers;
 #[cfg(test)]
 mod tests;
-mod turns;
+mod upkeep;
 mod value;
 
 pub use connection::serve;

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use ringfence_core::{levels::LEVEL_TREE, limits};
+use ringfence_core::{
+    levels::{LEVEL_TREE, LEVEL_WIDE},
+    limits,
+};
+use ringfence_service::limits::WRITES_DRAIN_TIMEOUT;
 
 /// The number of databases, as in Redis.
 pub const DATABASES: u8 = 16;
@@ -19,20 +23,31 @@ pub const ITEM_BYTES: usize = 32;
 
 /// Maximum number of keys and channels in one job. Each key needs two comparisons and an operation,
 /// and the whole job must fit into one transaction.
-pub const KEYS_MAX: usize = 800;
+pub const KEYS_MAX: usize = 10_000;
+/// [`KEYS_MAX`] in a cluster whose feature level has no wide transactions.
+pub const KEYS_NARROW_MAX: usize = 800;
+/// A batch takes no further job once its keys, values and replies have this many bytes.
+pub const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Maximum number of a connection's commands in one batch.
+pub const PIPELINE_JOBS_MAX: usize = 1024;
+/// A connection parses no further ahead once its waiting commands have this many bytes.
+pub const PIPELINE_BYTES_MAX: usize = 512 << 10;
 /// The longest TTL that the state allows, 285 years. Longer TTLs are shortened to this value.
 pub const TTL_MS_MAX: u64 = limits::at(LEVEL_TREE).ttl_ms_max;
-/// An absolute expiry time more than this far (ten years) ahead of the state's clock is assumed to
-/// have been computed from a wall clock.
+/// An absolute expiry time this far (ten years) ahead of the state's clock is a Unix time.
 pub const DEADLINE_AHEAD_MS_MAX: i64 = 10 * 365 * 86_400_000;
 /// Maximum bytes of a pattern. Matching takes up to this many steps for each byte of a name.
 pub const PATTERN_BYTES_MAX: usize = 1024;
 /// How long a job is retried while it conflicts with other writes. After that the member answers
 /// `TRYAGAIN`.
 pub const CONFLICTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// [`CONFLICTS_TIMEOUT`] for a renewal or an unlock, which libraries don't retry.
+pub const UPKEEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The time limit for one run of a job.
+/// The processor time for one run of a job, beyond the time that its keys earn.
 pub const RUN_TIME_MAX: Duration = Duration::from_millis(250);
+/// The processor time that a job earns for each stored key, and each KiB of values, that it uses.
+pub const RUN_TIME_PER_KEY: Duration = Duration::from_micros(250);
 /// The memory limit for a script's interpreter, and also the limit on all data that a job reads,
 /// writes and returns.
 pub const RUN_BYTES_MAX: usize = 16 << 20;
@@ -64,3 +79,12 @@ pub const BUFFER_BYTES_FREE: usize = 32 << 10;
 pub const BUFFER_BYTES_SHARED: usize = 256 << 20;
 /// How long a closing connection waits for the client to read its last reply.
 pub const CLOSING_TIMEOUT: Duration = Duration::from_secs(10);
+/// [`CLOSING_TIMEOUT`] while the member stops. It is short, because idle clients never close.
+pub const STOPPING_TIMEOUT: Duration = Duration::from_millis(200);
+/// How long a stopping member keeps a connection at most, even if its client doesn't read.
+pub const DRAIN_TIMEOUT: Duration = WRITES_DRAIN_TIMEOUT.saturating_add(STOPPING_TIMEOUT);
+
+/// Returns the maximum number of a job's keys and channels at a feature level.
+pub fn keys_max(level: u32) -> usize {
+    if level >= LEVEL_WIDE { KEYS_MAX } else { KEYS_NARROW_MAX }
+}

@@ -3,23 +3,20 @@
 //! Invariant: the caller's permission on a key is checked before the job learns anything about the
 //! key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use ringfence_core::{
-    Delete, Op, Put, PutEnd, Revision, SetEnd, Span, State,
-    limits::KEY_BYTES_MAX,
-    query::{EndOf, Stats},
-};
+use ringfence_core::{PutEnd, Revision, Span, State, limits::KEY_BYTES_MAX, query::StatsAnswer};
 use ringfence_service::authorization::Need;
 
 use crate::{
     budget::{Budget, Exceeded},
+    changes::{Changes, Slot, Version, Versions},
     glob,
-    limits::{KEYS_MAX, MESSAGES_KEPT_MS, TTL_MS_MAX},
+    limits::{TTL_MS_MAX, keys_max},
     reply::{Error, WRONG_TYPE},
     subscribers::{CHANNELS, Subscribers},
-    value::{Collection, List, Value},
+    value::{Collection, Value},
 };
 
 /// Returns the state's key for a name in a database.
@@ -35,35 +32,34 @@ pub fn check_length(key: &[u8]) -> Result<(), Error> {
     }
 }
 
-/// A key's version, which changes with every write to its value or its expiry time. Both fields are
-/// 0 for an absent key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Version {
-    pub revision: Revision,
-    pub end_ms: u64,
-}
-
-pub type Versions = BTreeMap<Bytes, Version>;
-
-impl Version {
-    pub fn of(state: &State, key: &Bytes) -> Self {
-        let revision = state.key_ref(key).map_or(0, |found| found.mod_revision);
-        Self { revision, end_ms: state.read(&EndOf(key.clone())).ok().flatten().unwrap_or(0) }
-    }
-}
-
 /// The reason why a whole job is aborted at once. A script can't catch such an abort.
 #[derive(Clone, Debug)]
 pub enum Halt {
     Forbidden(Need),
     Exceeded(Exceeded),
-    TooManyKeys,
+    /// The job touches more than this number of keys.
+    TooManyKeys(usize),
+}
+
+impl From<Halt> for Error {
+    fn from(halt: Halt) -> Self {
+        match halt {
+            Halt::Exceeded(exceeded) => exceeded.into(),
+            Halt::Forbidden(need) => Self::new(format!("NOPERM the user may not {need}")),
+            Halt::TooManyKeys(most) => {
+                Self::new(format!("ERR a command, script or transaction may touch at most {most} keys and channels"))
+            }
+        }
+    }
 }
 
 /// The parts of a member that a job reads.
 #[derive(Clone, Copy)]
 pub struct Surroundings<'a> {
     pub state: &'a State,
+    pub stats: &'a StatsAnswer,
+    /// The changes of the batch's earlier jobs.
+    pub earlier: &'a Changes,
     pub is_allowed: &'a dyn Fn(&Need) -> bool,
     pub subscribers: &'a Subscribers,
 }
@@ -79,24 +75,6 @@ pub struct Seen {
     pub clock: bool,
 }
 
-/// A job's writes so far.
-#[derive(Clone, Default)]
-pub struct Changes {
-    keys: BTreeMap<Bytes, Slot>,
-    messages: BTreeMap<Bytes, List>,
-}
-
-#[derive(Clone)]
-struct Slot {
-    value: Option<Value>,
-    end: PutEnd,
-    value_written: bool,
-    end_written: bool,
-    /// The write must give the key a new creation revision, so that the lock's new owner gets a new
-    /// fencing token.
-    anew: bool,
-}
-
 pub struct Overlay<'a> {
     around: Surroundings<'a>,
     pub database: u8,
@@ -104,11 +82,21 @@ pub struct Overlay<'a> {
     pub seen: Seen,
     pub changes: Changes,
     pub halted: Option<Halt>,
+    /// The job's result is void, because it needs the batch's earlier writes to be committed.
+    pub must_wait: bool,
 }
 
 impl<'a> Overlay<'a> {
     pub fn new(around: Surroundings<'a>, database: u8, budget: Budget) -> Self {
-        Self { around, database, budget, seen: Seen::default(), changes: Changes::default(), halted: None }
+        Self {
+            around,
+            database,
+            budget,
+            seen: Seen::default(),
+            changes: Changes::default(),
+            halted: None,
+            must_wait: false,
+        }
     }
 
     /// Aborts the job. The returned error serves only to unwind the job, and never reaches a
@@ -127,8 +115,14 @@ impl<'a> Overlay<'a> {
     }
 
     fn check_count(&mut self) -> Result<(), Error> {
-        let is_within = self.seen.keys.len() + self.changes.messages.len() <= KEYS_MAX;
-        if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys)) }
+        let most = keys_max(self.stats().level);
+        let is_within = self.seen.keys.len() + self.changes.messages.len() <= most;
+        if is_within { Ok(()) } else { Err(self.halt(Halt::TooManyKeys(most))) }
+    }
+
+    /// The state's counters. Their clock may be old; see [`Self::clock_ms`].
+    pub fn stats(&self) -> &StatsAnswer {
+        self.around.stats
     }
 
     /// Returns a key's version in the state, and records that the job's result depends on that
@@ -136,6 +130,7 @@ impl<'a> Overlay<'a> {
     pub fn see(&mut self, key: &Bytes) -> Result<Version, Error> {
         check_length(key)?;
         self.require(Need::Read(Span::Key(key.clone())))?;
+        self.must_wait |= self.around.earlier.keys.get(key).is_some_and(Slot::is_written);
         let version = Version::of(self.around.state, key);
         self.seen.keys.insert(key.clone(), version);
         self.check_count().map(|()| version)
@@ -148,19 +143,25 @@ impl<'a> Overlay<'a> {
         }
         let slot = match self.changes.keys.remove(&key) {
             Some(slot) => slot,
-            None => {
-                let end = if self.see(&key)?.end_ms == 0 { PutEnd::Never } else { PutEnd::Keep };
-                let stored = self.around.state.key_ref(&key).map(|found| found.value);
-                self.spend(stored.map_or(0, <[u8]>::len))?;
-                let value = stored.map(|stored| Value::decode(Bytes::copy_from_slice(stored)));
-                Slot { value, end, value_written: false, end_written: false, anew: false }
-            }
+            None => self.load(&key)?,
         };
         Ok(self.changes.keys.entry(key).or_insert(slot))
     }
 
+    fn load(&mut self, key: &Bytes) -> Result<Slot, Error> {
+        check_length(key)?;
+        self.require(Need::Read(Span::Key(key.clone())))?;
+        let slot =
+            self.around.earlier.keys.get(key).map_or_else(|| Slot::load(self.around.state, key), Slot::continued);
+        if self.seen.keys.insert(key.clone(), slot.stored).is_none() && slot.value.is_some() {
+            self.budget.earn(slot.bytes);
+        }
+        self.check_count()?;
+        self.spend(slot.bytes).map(|()| slot)
+    }
+
     pub fn get(&mut self, name: &[u8]) -> Result<Option<&Value>, Error> {
-        Ok(self.slot(name, false)?.value.as_ref())
+        Ok(self.slot(name, false)?.value.as_deref())
     }
 
     pub fn exists(&mut self, name: &[u8]) -> Result<bool, Error> {
@@ -203,14 +204,14 @@ impl<'a> Overlay<'a> {
         if value.is_none() {
             (slot.end, slot.anew) = (PutEnd::Never, true);
         }
-        (slot.value, slot.value_written) = (value, true);
+        (slot.value, slot.value_written) = (value.map(Arc::new), true);
         Ok(())
     }
 
     /// Stores a string, and keeps the key's TTL. A different value means a new lock owner, so the
     /// key then gets a new token.
     pub fn replace(&mut self, name: &[u8], text: Bytes) -> Result<(), Error> {
-        let (slot, value) = (self.slot(name, true)?, Some(Value::String(text)));
+        let (slot, value) = (self.slot(name, true)?, Some(Arc::new(Value::String(text))));
         slot.anew |= slot.value != value;
         (slot.value, slot.value_written) = (value, true);
         Ok(())
@@ -242,30 +243,29 @@ impl<'a> Overlay<'a> {
     }
 
     pub fn ttl_ms(&mut self, name: &[u8]) -> Result<Option<i64>, Error> {
-        Ok(match self.slot(name, false)?.end {
+        let &mut Slot { end, stored, .. } = self.slot(name, false)?;
+        Ok(match end {
             PutEnd::Never => None,
             PutEnd::AfterMs(ttl_ms) => Some(ttl_ms.cast_signed()),
-            PutEnd::Keep => {
-                let end_ms = self.see(&key_of(self.database, name))?.end_ms;
-                Some((end_ms.cast_signed() - self.clock_ms()).max(0))
-            }
+            PutEnd::Keep => Some((stored.end_ms.cast_signed() - self.clock_ms()).max(0)),
         })
     }
 
     pub fn clock_ms(&mut self) -> i64 {
         self.seen.clock = true;
-        self.around.state.read(&Stats).map_or(0, |stats| stats.clock_ms.cast_signed())
+        self.stats().clock_ms.cast_signed()
     }
 
     /// Returns a key's fencing token, which is its creation revision.
     pub fn token(&mut self, name: &[u8]) -> Result<Option<Revision>, Error> {
-        let slot = self.slot(name, false)?;
-        if slot.value_written || slot.end_written {
+        let key = key_of(self.database, name);
+        self.see(&key)?;
+        if self.slot(name, false)?.is_written() {
             return Err(Error::fixed(
                 "ERR this script or transaction has written the key; ask for its token afterwards",
             ));
         }
-        Ok(self.around.state.key_ref(&key_of(self.database, name)).map(|found| found.create_revision))
+        Ok(self.around.state.key_ref(&key).map(|found| found.create_revision))
     }
 
     /// Visits the names that match a pattern. The job then conflicts with any write that creates a
@@ -274,7 +274,7 @@ impl<'a> Overlay<'a> {
         let (prefix, skipped) = (key_of(self.database, glob::prefix(pattern)?), key_of(self.database, b"").len());
         self.require(Need::Read(Span::Prefix(prefix.clone())))?;
         self.seen.lists.insert(prefix.clone());
-        self.seen.listed_at = self.around.state.read(&Stats).map_or(0, |stats| stats.revision);
+        self.seen.listed_at = self.stats().revision;
         let (state, own) = (self.around.state, &self.changes.keys);
         let stored = state.keys_in(&Span::Prefix(prefix.clone())).map(|found| found.key);
         let written = own.iter().filter(|(key, slot)| key.starts_with(&prefix) && slot.value.is_some());
@@ -295,38 +295,9 @@ impl<'a> Overlay<'a> {
         self.check_count().map(|()| self.around.subscribers.count(channel))
     }
 
-    /// Returns what the job read, the keys that it changed, and one operation for each changed key
-    /// and each channel.
-    pub fn finish(self) -> (Seen, Vec<Bytes>, Vec<Op>) {
-        let state = self.around.state;
-        let changed = self.changes.keys.into_iter().filter_map(|(key, slot)| Some((key.clone(), slot.op(key, state)?)));
-        let (keys, mut ops): (Vec<_>, Vec<_>) = changed.unzip();
-        ops.extend(self.changes.messages.into_iter().map(|(key, messages)| {
-            Op::Put(Put { end: PutEnd::AfterMs(MESSAGES_KEPT_MS), ..Put::new(key, Value::List(messages).encode()) })
-        }));
-        (self.seen, keys, ops)
-    }
-}
-
-impl Slot {
-    fn op(self, key: Bytes, state: &State) -> Option<Op> {
-        if !self.value_written && !self.end_written {
-            return None;
-        }
-        let stored = state.key_ref(&key).map(|found| found.value);
-        let Some(value) = self.value.as_ref().map(Value::encode) else {
-            return stored.map(|_| Op::Delete(Delete::new(Span::Key(key))));
-        };
-        let anew = self.anew && stored.is_some();
-        #[cfg(madsim)]
-        let anew = anew && !ringfence_probes::plant!(RedisTokenKept);
-        Some(match self.end {
-            // Only the TTL changes, as when a lock is renewed. Setting just the expiry time creates
-            // no revision.
-            PutEnd::AfterMs(ttl_ms) if !anew && stored == Some(&value[..]) => {
-                Op::End(SetEnd { key, after_ms: Some(ttl_ms) })
-            }
-            end => Op::Put(Put { anew, end, ..Put::new(key, value) }),
-        })
+    /// Returns the number of this member's connections that have subscribed to a channel by name.
+    pub fn subscribers(&mut self, channel: &Bytes) -> Result<usize, Error> {
+        self.require(Need::Read(Span::Key([CHANNELS, channel].concat().into())))?;
+        Ok(self.around.subscribers.count_by_name(channel))
     }
 }

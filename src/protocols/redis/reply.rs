@@ -58,6 +58,7 @@ pub enum Reply {
     Map(Vec<Reply>),
     /// Alternating members and scores. RESP3 encodes each pair as a nested array.
     Pairs(Vec<Reply>),
+    Set(Vec<Reply>),
     Push(Vec<Reply>),
     /// Several replies to one request.
     Several(Vec<Reply>),
@@ -95,9 +96,12 @@ impl Reply {
             Self::Bulk(bytes) => bytes.len(),
             Self::Text(text) => text.len(),
             Self::Integer(_) | Self::Double(_) | Self::Nil | Self::NilArray => 0,
-            Self::Array(all) | Self::Map(all) | Self::Pairs(all) | Self::Push(all) | Self::Several(all) => {
-                all.iter().map(Self::bytes).sum()
-            }
+            Self::Array(all)
+            | Self::Map(all)
+            | Self::Pairs(all)
+            | Self::Set(all)
+            | Self::Push(all)
+            | Self::Several(all) => all.iter().map(Self::bytes).sum(),
         };
         ITEM_BYTES + own
     }
@@ -120,8 +124,9 @@ impl Reply {
                 return Self::Array(pairs.collect()).encode(resp3, output);
             }
             Self::Map(items) if resp3 => (Some(('%', items.len() / 2)), items),
+            Self::Set(items) if resp3 => (Some(('~', items.len())), items),
             Self::Push(items) if resp3 => (Some(('>', items.len())), items),
-            Self::Array(items) | Self::Map(items) | Self::Pairs(items) | Self::Push(items) => {
+            Self::Array(items) | Self::Map(items) | Self::Pairs(items) | Self::Set(items) | Self::Push(items) => {
                 (Some(('*', items.len())), items)
             }
             Self::Several(items) => (None, items),

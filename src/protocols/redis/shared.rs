@@ -31,7 +31,7 @@ pub struct Shared {
     pub(crate) members: Members,
     pub(crate) executor: Executor,
     pub(crate) scripts: Scripts,
-    pub(crate) sentinel: Sentinel,
+    pub(crate) sentinel: Arc<Sentinel>,
     /// The total bytes that all connections buffer, not counting each connection's first
     /// `BUFFER_BYTES_FREE` bytes.
     pub(crate) buffered: Arc<AtomicUsize>,
@@ -45,9 +45,9 @@ impl Shared {
     pub fn new(settings: Settings, cluster: &str, member: u64, replica: Arc<Replica>, members: Members) -> Arc<Self> {
         let executor = Executor::new(replica, member);
         if settings.listen.or(settings.tls_listen).is_some() {
-            executor.replica.observe(executor.turns.clone());
+            executor.observe();
         }
-        let (sentinel, started) = (Sentinel::new(cluster, member, members.clone()), Instant::now());
+        let (sentinel, started) = (Arc::new(Sentinel::new(cluster, member, members.clone())), Instant::now());
         let (scripts, buffered, last_client_id) = Default::default();
         Arc::new(Self { settings, members, executor, scripts, sentinel, buffered, last_client_id, started })
     }

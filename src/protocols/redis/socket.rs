@@ -56,6 +56,18 @@ impl Socket {
         if std::mem::take(&mut self.has_read_ahead) { Poll::Ready(Ok(())) } else { self.poll_read(context) }
     }
 
+    /// Reads the input that has arrived, until the buffer has `bytes_max`. The end of the input is
+    /// no error, because the requests before it must still run.
+    pub fn read_ahead(&mut self, context: &mut Context<'_>, bytes_max: usize) -> Result<(), Closed> {
+        while self.input.len() < bytes_max {
+            match self.poll_read(context) {
+                Poll::Ready(read) if !self.input_ended => read?,
+                _ => break,
+            }
+        }
+        Ok(())
+    }
+
     /// Appends at least one byte to the input.
     fn poll_read(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Closed>> {
         self.account()?;

@@ -1,4 +1,4 @@
-//! Counts this member's subscribers, for the reply to `PUBLISH`.
+//! Counts this member's subscribers, for the replies to `PUBLISH` and `PUBSUB NUMSUB`.
 
 use std::{
     collections::BTreeMap,
@@ -34,6 +34,10 @@ impl Subscribers {
     pub fn add(self: &Arc<Self>, kind: Kind, name: Bytes) -> Subscriber {
         *self.0.lock().entry((kind, name.clone())).or_default() += 1;
         Subscriber(self.clone(), (kind, name))
+    }
+
+    pub fn count_by_name(&self, channel: &Bytes) -> usize {
+        self.0.lock().get(&(Kind::Channel, channel.clone())).copied().unwrap_or(0)
     }
 
     /// Counts a channel's subscribers. Pattern subscriptions that can't be checked within the time

@@ -7,12 +7,14 @@ use ringfence_core::{Command, Op, Span};
 use ringfence_service::authorization::Need;
 
 use crate::{
-    budget::Budget,
+    batch::Batch,
+    budget::{Budget, Tier},
     commands::{self, Action},
+    draft::{Draft, took_effect},
     fuzzing::Alone,
-    job::{Job, Step, Work, took_effect},
-    limits::{KEYS_MAX, SCRIPT_BYTES_MAX},
-    overlay::{Halt, Surroundings},
+    job::{Job, Kind, Step, Work},
+    limits::{RUN_TIME_MAX, SCRIPT_BYTES_MAX},
+    overlay::Halt,
     reply::Reply,
     request::words,
     sandbox::Script,
@@ -49,6 +51,17 @@ impl Alone {
         self.text(Work::One(script(source)))
     }
 
+    /// Runs the commands, which `; ` separates, until one doesn't fit into the batch.
+    fn batch(&self, lines: &str) -> Draft {
+        let mut batch = Batch::new(self.state.clone());
+        for job in lines.split("; ").map(|line| Job { database: 0, work: Work::One(step(line)) }) {
+            if !batch.add(batch.run(&job, &|_| true, &Subscribers::default(), Budget::untimed())) {
+                break;
+            }
+        }
+        batch.finish()
+    }
+
     fn token(&mut self) -> u64 {
         self.ask("ringfence.token k")[1..].parse().unwrap()
     }
@@ -73,30 +86,38 @@ fn the_command_table_is_sorted() {
 #[test]
 fn only_write_commands_write_and_only_with_permission() {
     let mut alone = Alone::new();
-    for line in ["set s 1 px 5000", "hset h 1 1", "rpush l 1", "zadd z 1 1"] {
+    for line in ["set s 1 px 5000", "hset h 1 1", "rpush l 1", "zadd z 1 1", "sadd m 1"] {
         alone.ask(line);
     }
     let tails = ["", "1", "x", "-1", "0 -1", "1 1", "2 2", "px 1", "1 1 1", "9223372036854775807 -9223372036854775808"];
     for command in commands::ALL.iter().filter(|command| !matches!(command.action, Action::Connection(_))) {
         let mut has_written = false;
-        for (key, tail) in ["s", "h", "l", "z", "absent"].into_iter().flat_map(|key| tails.map(|tail| (key, tail))) {
+        for (key, tail) in ["s", "h", "l", "z", "m", "absent"].into_iter().flat_map(|key| tails.map(|tail| (key, tail)))
+        {
             let arguments = words(format!("{key} {tail}").as_bytes()).unwrap();
             let Ok(command) = commands::find(command.name.as_bytes(), &arguments) else { continue };
             let (job, asked) =
                 (Job { database: 0, work: Work::One(Step::Command(command, arguments)) }, RefCell::new(vec![]));
             let run = |is_allowed: &dyn Fn(&Need) -> bool| {
-                let around = Surroundings { state: &alone.state, is_allowed, subscribers: &Subscribers::default() };
-                job.run(around, Budget::untimed())
+                let mut batch = Batch::new(alone.state.clone());
+                batch.add(batch.run(&job, is_allowed, &Subscribers::default(), Budget::untimed()));
+                batch.finish()
             };
             let draft = run(&|need| {
                 asked.borrow_mut().push(need.clone());
                 true
             });
-            assert!(draft.ops.is_empty() || !matches!(draft.reply, Ok(Reply::Error(_))), "{} {tail}", command.name);
+            assert!(
+                draft.ops.is_empty() || !matches!(draft.outcomes[0].reply, Ok(Reply::Error(_))),
+                "{} {tail}",
+                command.name
+            );
             assert!(draft.seen.keys.keys().all(|key| asked.borrow().contains(&Need::Read(Span::Key(key.clone())))));
             let of_reader = run(&|need| matches!(need, Need::Read(_)));
             assert!(of_reader.ops.is_empty());
-            assert!(draft.ops.is_empty() || matches!(of_reader.reply, Err(Halt::Forbidden(Need::Write(_)))));
+            assert!(
+                draft.ops.is_empty() || matches!(of_reader.outcomes[0].reply, Err(Halt::Forbidden(Need::Write(_))))
+            );
             has_written |= !draft.ops.is_empty();
         }
         assert_eq!(has_written, matches!(command.action, Action::Write(_)), "{}", command.name);
@@ -123,17 +144,28 @@ fn a_new_owner_gets_a_higher_token_and_a_renewal_keeps_it() {
 
 #[test]
 fn a_draft_fails_if_any_of_its_keys_or_expiry_times_has_changed() {
-    let (mut alone, names) = (Alone::new(), (0..KEYS_MAX).map(|key| key.to_string()).collect::<Vec<_>>());
+    check_the_largest_draft(Alone::at_level(4), 800);
+    check_the_largest_draft(Alone::at_level(5), 10_000);
+}
+
+fn check_the_largest_draft(mut alone: Alone, keys: usize) {
+    let names: Vec<_> = (0..keys).map(|key| format!("{key:080}")).collect();
     assert_eq!(alone.ask(&format!("mset {} v", names.join(" v "))), "+OK");
     let delete = format!("del {}", names.join(" "));
-    for change in ["pexpire 0 5000", "pexpire 99 5000", "set 400 v"] {
+    for change in &[
+        format!("pexpire {} 5000", names[0]),
+        format!("pexpire {} 5000", names[keys - 1]),
+        format!("set {} v", names[400]),
+    ] {
         let draft = alone.draft(Work::One(step(&delete)), Budget::untimed());
         alone.ask(change);
-        let Ok(ringfence_core::Reply::Txn(reply)) = alone.apply(Command::Txn(draft.transaction())) else { panic!() };
+        let Ok(ringfence_core::Reply::Txn(reply)) = alone.apply(Command::Txn(draft.transaction(None))) else {
+            panic!()
+        };
         assert!(!took_effect(&reply) && !draft.is_valid_in(&alone.state), "{change}");
     }
-    assert!(alone.ask(&format!("{delete} another")).contains("at most 800 keys"));
-    assert_eq!([alone.ask(&delete), alone.ask("dbsize")], [":800", ":0"]);
+    assert!(alone.ask(&format!("{delete} another")).contains(&format!("at most {keys} keys")));
+    assert_eq!([alone.ask(&delete), alone.ask("dbsize")], [&format!(":{keys}"), ":0"]);
 }
 
 #[test]
@@ -149,7 +181,9 @@ fn a_write_after_a_listing_conflicts_with_a_new_key_under_its_prefix() {
         alone.ask("set lock:old v");
         let draft = alone.draft(transaction([step(listing), step("set lock:own v")]), Budget::untimed());
         alone.ask(change);
-        let Ok(ringfence_core::Reply::Txn(reply)) = alone.apply(Command::Txn(draft.transaction())) else { panic!() };
+        let Ok(ringfence_core::Reply::Txn(reply)) = alone.apply(Command::Txn(draft.transaction(None))) else {
+            panic!()
+        };
         assert_eq!(took_effect(&reply), takes_effect, "{listing}, then {change}");
     }
 }
@@ -161,7 +195,6 @@ fn only_a_command_that_depends_on_the_clock_waits_for_it() {
     let reads_clock = |line| alone.draft(Work::One(step(line)), Budget::untimed()).seen.clock;
     assert_eq!(["time", "pttl k", "pexpireat k 9000", "pexpire k 1 gt"].map(reads_clock), [true; 4]);
     assert_eq!(["set k b nx px 1", "pttl absent", "pexpire k 1", "get k"].map(reads_clock), [false; 4]);
-    assert!(alone.ask("pexpireat k 1800000000000").contains("not the date"));
     assert_eq!([alone.ask("pexpire k 9000000000000000"), alone.ask("pttl k")], [":1", ":9000000000000"]);
 }
 
@@ -197,7 +230,7 @@ fn scripts_see_only_the_listed_globals() {
     {
         assert!(alone.eval(&format!("return {name}")).contains("nonexistent global variable"), "{name}");
     }
-    for field in ["string.rep", "('').rep", "('').dump", "('').find", "math.random", "table.sort"] {
+    for field in ["string.rep", "('').rep", "('').dump", "('').gsub", "math.random", "table.sort"] {
         assert_eq!(alone.eval(&format!("return type({field})")), "nil", "{field}");
     }
     assert!(alone.eval("\x1bLuaQ").starts_with("-ERR Error compiling script"));
@@ -207,6 +240,8 @@ fn scripts_see_only_the_listed_globals() {
         ("return {table.remove({7}), unpack({1, 2, 3}, 2)}", "*3 :7 :2 :3"),
         ("redis.call('set', 'n', 1e15 + 0.5) return redis.call('get', 'n')", "1000000000000000.5"),
         ("return redis.pcall('hget', 'n', 'x')", "-WRONGTYPE Operation against a key holding the wrong kind of value"),
+        ("return ('%s:%03d'):format(select(2, next({'a'})), select('#', 1, 2))", "a:002"),
+        ("return {('job:17'):find(':(%d+)$')}", "*3 :4 :6 17"),
         ("return redis.sha1hex('')", "da39a3ee5e6b4b0d3255bfef95601890afd80709"),
         ("return redis.status_reply('a\\r\\n+b')", "+a  +b"),
     ] {
@@ -229,7 +264,7 @@ fn a_script_that_fails_or_exceeds_a_limit_changes_nothing() {
         ("local t = {} t[1] = t return t", "nested"),
         (&format!("{megabytes} return {{s, s, s, s, s, s, s, s, s}}"), "16 MiB"),
         (&format!("{megabytes} while true do redis.pcall('echo', s) end"), "16 MiB"),
-        ("for i = 1, 1000 do redis.pcall('get', i) end", "800 keys"),
+        ("for i = 1, 10000 do redis.pcall('get', i) end", "10000 keys"),
         ("return unpack({}, -2^31, 2^31 - 1)", "too many results"),
         ("table.insert({}, -2^31, 1)", "too many elements"),
         (&format!("table.remove({{{sparse}}}, 1)"), "too many elements"),
@@ -240,9 +275,13 @@ fn a_script_that_fails_or_exceeds_a_limit_changes_nothing() {
         assert!(reply.starts_with("-ERR") && reply.contains(why), "{source:.80}: {reply}");
         assert_eq!(alone.ask("exists k"), ":0", "{source:.80}");
     }
-    for budget in [Budget::small(), Budget::full()] {
-        let draft = alone.draft(Work::One(script("redis.call('set', 'k', 'v') while true do end")), budget);
-        assert!(matches!(draft.reply, Err(Halt::Exceeded(_))) && draft.ops.is_empty());
+    let backtracks = format!("string.find('{}', '{}b')", "a".repeat(60), "a*".repeat(30));
+    for (tier, endless) in [Tier::Small, Tier::Wide, Tier::Slow]
+        .into_iter()
+        .flat_map(|tier| [(tier, "while true do end"), (tier, &backtracks)])
+    {
+        let draft = alone.draft(Work::One(script(&format!("redis.call('set', 'k', 'v') {endless}"))), Budget::of(tier));
+        assert!(matches!(draft.outcomes[0].reply, Err(Halt::Exceeded(_))) && draft.ops.is_empty());
     }
     let steps = [step("set a 1"), script("redis.call('set', 'a', 2) error('mine')"), step("get a")];
     assert!(alone.text(transaction(steps)).ends_with("@user_script. 1"));
@@ -262,4 +301,96 @@ fn a_string_may_look_like_another_type() {
     let (mut alone, value) = (Alone::new(), Bytes::from_static(b"\xffredis\0l\0\0\0\x01x"));
     alone.text(Work::One(Step::Command(commands::named(b"set").unwrap(), vec!["k".into(), value.clone()])));
     assert_eq!(alone.run(Work::One(step("get k")), Budget::untimed()), Reply::Bulk(value));
+}
+
+#[test]
+fn a_deadline_is_a_date_or_a_time_of_the_states_clock() {
+    let (mut alone, now_ms) = (Alone::new(), ringfence_service::proposer::wall_ms());
+    let (date_ms, date) = (now_ms + 3_600_000, now_ms / 1000 + 3600);
+    for line in [
+        format!("expireat k {date}"),
+        format!("pexpireat k {date_ms}"),
+        format!("set k v exat {date}"),
+        format!("getex k pxat {date_ms}"),
+        format!("pexpireat k {}", alone.clock_ms + 3_600_000),
+    ] {
+        alone.ask("set k v");
+        alone.ask(&line);
+        assert!((3000..=3600).contains(&alone.ask("ttl k")[1..].parse::<i64>().unwrap()), "{line}");
+    }
+    assert_eq!([alone.ask(&format!("pexpireat k {}", now_ms - 60_000)), alone.ask("exists k")], [":1", ":0"]);
+}
+
+#[test]
+fn a_pause_uses_none_of_a_scripts_time() {
+    let budget = Budget::of(Tier::Slow);
+    std::thread::sleep(2 * RUN_TIME_MAX);
+    let reply = Alone::new().run(Work::One(script("for i = 1, 100 do end return redis.call('incr', 'k')")), budget);
+    assert_eq!(reply, Reply::Integer(1));
+}
+
+#[test]
+fn sets_wait_until_all_members_can_read_them() {
+    assert!(Alone::at_level(4).ask("sadd s a").contains("feature level 5"));
+}
+
+#[test]
+fn a_batch_does_what_its_jobs_do_one_by_one_and_hides_no_hand_over() {
+    for (lines, shared) in [
+        ("set a 1 nx px 500; set b 1 nx; set a 2 nx; pttl a; del k; get k", 6),
+        ("incr a; get a; incr a; hincrby h x 1; pexpire h 70; hincrby h y 1; hdel h x; hkeys h", 8),
+        ("hset h x 1; hdel h x", 1),
+        ("del k; set k v", 1),
+        ("set k a; set k b", 1),
+        ("get k; set k a; ringfence.token k", 2),
+        ("set a 1; keys *", 1),
+        ("keys *; set a 1", 1),
+        ("publish b 1; publish b 2; publish a 3", 2),
+    ] {
+        let [mut together, mut apart] = [Alone::new(), Alone::new()];
+        assert_eq!([together.ask("set k v"), apart.ask("set k v")], ["+OK"; 2]);
+        let draft = together.batch(lines);
+        assert_eq!(draft.outcomes.len(), shared, "{lines}");
+        together.apply(Command::Txn(draft.transaction(None))).unwrap();
+        for (line, outcome) in lines.split("; ").zip(draft.outcomes) {
+            assert_eq!(outcome.reply.unwrap(), apart.run(Work::One(step(line)), Budget::untimed()), "{lines}");
+        }
+        for read in ["mget a b k", "pttl a", "hgetall h", "pttl h"] {
+            assert_eq!(together.ask(read), apart.ask(read), "{lines}");
+        }
+    }
+}
+
+#[test]
+fn only_renewals_and_unlocks_are_upkeep() {
+    let mut alone = Alone::new();
+    for line in ["set k v px 900", "hset h a 2 b 1", "zadd z 5 a", "set permits 9"] {
+        alone.ask(line);
+    }
+    let kind = |lines: &str| alone.draft(transaction(lines.split("; ").map(step)), Budget::untimed()).outcomes[0].kind;
+    for lines in [
+        "pexpire k 5000",
+        "set k v xx px 5000",
+        "del k; publish c 0; set latch 1 px 9000",
+        "del k; del signal; lpush signal 1; pexpire signal 1000",
+        "hincrby h a -1; pexpire h 5000; set latch 0 px 9000",
+        "hdel h b",
+        "zadd z 9 a; pexpire z 5000",
+        "incr permits; publish c 10",
+    ] {
+        assert_eq!(kind(lines), Kind::Upkeep, "{lines}");
+    }
+    for lines in [
+        "set new v nx px 5000",
+        "set k w px 5000",
+        "hset h c 1; pexpire h 5000",
+        "incr permits",
+        "publish c 0",
+        "pexpire k 5000; set new v px 5000",
+        "del k; set new v",
+        "del k; psetex a 9 1; psetex b 9 1; psetex c 9 1; psetex d 9 1",
+        &format!("del k; psetex new 9 {:0300}", 0),
+    ] {
+        assert_eq!(kind(lines), Kind::Write, "{lines}");
+    }
 }

@@ -5,7 +5,7 @@
 //! that itself begins with `MAGIC` is stored in that format too, as a single item. Existing data
 //! depends on this format, so it must not change.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{BufMut as _, Bytes};
 
@@ -17,6 +17,7 @@ pub enum Value {
     Hash(Hash),
     SortedSet(SortedSet),
     List(List),
+    Set(Set),
 }
 
 /// A hash whose fields keep their insertion order, as in Redis' small hashes.
@@ -28,6 +29,7 @@ pub struct Hash {
 
 /// Members with their scores.
 pub type SortedSet = BTreeMap<Bytes, f64>;
+pub type Set = BTreeSet<Bytes>;
 pub type List = VecDeque<Bytes>;
 
 impl Hash {
@@ -79,7 +81,7 @@ macro_rules! collections {
     };
 }
 
-collections!(Hash, SortedSet, List);
+collections!(Hash, SortedSet, List, Set);
 
 impl Value {
     /// The name that `TYPE` gives.
@@ -89,12 +91,25 @@ impl Value {
             Self::Hash(_) => "hash",
             Self::SortedSet(_) => "zset",
             Self::List(_) => "list",
+            Self::Set(_) => "set",
+        }
+    }
+
+    /// The bytes of the value's items and their lengths.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::String(text) => text.len(),
+            Self::Hash(hash) => hash.fields.iter().map(|(field, (_, value))| 8 + field.len() + value.len()).sum(),
+            Self::SortedSet(set) => set.keys().map(|member| 16 + member.len()).sum(),
+            Self::List(list) => list.iter().map(|item| 4 + item.len()).sum(),
+            Self::Set(set) => set.iter().map(|member| 4 + member.len()).sum(),
         }
     }
 
     pub fn encode(&self) -> Bytes {
         let mut stored = match self {
             Self::String(text) if !text.starts_with(MAGIC) => return text.clone(),
+            Self::Set(_) => [MAGIC, b"m"].concat(),
             other => [MAGIC, &other.type_name().as_bytes()[..1]].concat(),
         };
         let mut put = |item: &[u8]| {
@@ -105,6 +120,7 @@ impl Value {
             Self::String(text) => put(text),
             Self::Hash(hash) => hash.entries().flatten().for_each(|item| put(item)),
             Self::List(list) => list.iter().for_each(|item| put(item)),
+            Self::Set(set) => set.iter().for_each(|member| put(member)),
             Self::SortedSet(set) => {
                 for (member, score) in set {
                     put(member);
@@ -133,6 +149,7 @@ impl Value {
         match (kind, items.as_chunks()) {
             (b's', ([], [text])) => Some(Self::String(text.clone())),
             (b'l', _) => List::from(items).into_value(),
+            (b'm', _) => Set::from_iter(items).into_value(),
             (b'h', (pairs, [])) => {
                 let mut hash = Hash::default();
                 for [field, value] in pairs {
@@ -159,7 +176,8 @@ mod tests {
         let mut hash = Hash::default();
         hash.set("b".into(), "1".into());
         hash.set("a".into(), "".into());
-        let forms: [(Value, &[u8]); 6] = [
+        let forms: [(Value, &[u8]); 7] = [
+            (Value::Set(["x".into()].into()), b"\xffredis\0m\0\0\0\x01x"),
             (Value::String("owner".into()), b"owner"),
             (Value::String(MAGIC.into()), b"\xffredis\0s\0\0\0\x07\xffredis\0"),
             (Value::Hash(hash), b"\xffredis\0h\0\0\0\x01b\0\0\0\x011\0\0\0\x01a\0\0\0\0"),

@@ -26,21 +26,26 @@ pub fn addresses(settings: &Settings) -> [String; 2] {
     [settings.redis.listen, settings.redis.tls_listen].map(|listen| listen.map(address).unwrap_or_default())
 }
 
-/// Accepts connections until `closing` fires. Open connections close by themselves when the member
-/// stops.
+/// Accepts connections until `closing` fires. Then waits for the open connections, which answer the
+/// commands that they have begun, and close.
 #[cfg(not(madsim))]
 pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> BoxFuture<'static, ()> {
     use futures::StreamExt as _;
 
     let (shared, callers) = (backend.redis.clone(), backend.callers.clone());
+    let (open, mut all_closed) = tokio::sync::mpsc::channel::<()>(1);
     let accept = move |connection: std::io::Result<ringfence_listen::Connection>| {
         if let Ok(connection) = connection {
             let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
-            tokio::spawn(ringfence_redis::serve(shared.clone(), service, connection, TLS));
+            let open = open.clone();
+            tokio::spawn(ringfence_redis::serve(shared.clone(), service, connection, TLS).map(move |()| drop(open)));
         }
         std::future::ready(())
     };
-    incoming.take_until(async move { closing.wait().await }).for_each(accept).boxed()
+    Box::pin(async move {
+        incoming.take_until(async move { closing.wait().await }).for_each(accept).await;
+        all_closed.recv().await;
+    })
 }
 
 /// Serves the port until `closing` fires. Simulated connections have no certificate.

@@ -7,26 +7,25 @@ use ringfence_harness::{TestCluster, cli::Cli, wait::until};
 use super::client::{CLOSED, Redis, begins, cluster};
 
 /// The commands that need no login.
-const OPEN: &str = "auth hello quit reset sentinel";
+const OPEN: &str = "auth hello punsubscribe quit reset sentinel unsubscribe";
 /// The commands that need a role, but touch no key.
-const WITHOUT_KEYS: &str = "client cluster command config discard echo exec info multi ping punsubscribe role select \
-    time unsubscribe unwatch";
+const WITHOUT_KEYS: &str = "client cluster command config discard echo exec info multi ping role select time unwatch";
 const READS: &str = "dbsize; exists s; expiretime s; get s; getrange s 0 1; hexists h a; hget h a; hgetall h; hkeys h; \
     hlen h; hmget h a; hvals h; keys *; lindex l 0; llen l; lrange l 0 1; mget s; pexpiretime s; pttl s; \
     ringfence.token s; scan 0; strlen s; ttl s; type s; watch s; zcard z; zcount z 0 1; zrange z 0 1; \
     zrangebyscore z 0 1; zrank z a; zrevrange z 0 1; zrevrangebyscore z 1 0; zrevrank z a; zscore z a; \
-    eval_ro GET 0; evalsha_ro GET_HASH 0; subscribe c; psubscribe c*";
+    pubsub numsub c; scard m; sismember m a; smembers m; eval_ro GET 0; evalsha_ro GET_HASH 0; subscribe c; psubscribe c*";
 const WRITES: &str = "blpop l 0; brpop l 0; decr s; decrby s 1; del s; delex s; eval SET 0; evalsha SET_HASH 0; \
     expire s 1; expireat s 1; flushall; flushdb; getdel s; getex s ex 1; getset s 2; hdel h a; hincrby h a 1; \
     hmset h b 1; hset h b 1; hsetnx h b 1; incr s; incrby s 1; lpop l; lpush l a; lrem l 0 a; ltrim l 1 0; mset s 2; \
     msetnx n 1; persist s; pexpire s 1; pexpireat s 1; psetex s 1 2; publish c m; rpop l; rpush l a; script flush; \
     set s 2; setex s 1 2; setnx n 1; unlink s; zadd z 2 b; zincrby z 1 a; zrem z a; zremrangebyrank z 0 1; \
-    zremrangebyscore z 0 1";
+    zremrangebyscore z 0 1; sadd m b; srem m a; zinterstore n 1 z";
 const GET: &str = "\"return redis.pcall('get', 's')\"";
 const SET: &str = "\"return redis.pcall('set', 's', 2)\"";
 
 /// Switches roles on, and adds users. Each user has the password `secret` and a role of its own.
-async fn roles_on(cluster: &TestCluster, users: &[(&str, &[&str])]) -> Cli {
+pub async fn roles_on(cluster: &TestCluster, users: &[(&str, &[&str])]) -> Cli {
     let (admin, file) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
     std::fs::write(&file, "secret").unwrap();
     admin.text(&["access", "on", "--admin", "alice", "--password-file", file.to_str().unwrap()]).await;
@@ -38,7 +37,7 @@ async fn roles_on(cluster: &TestCluster, users: &[(&str, &[&str])]) -> Cli {
     admin
 }
 
-async fn logged_in(cluster: &TestCluster, user: &str) -> Redis {
+pub async fn logged_in(cluster: &TestCluster, user: &str) -> Redis {
     let mut redis = Redis::open(cluster, 1).await;
     assert_eq!(redis.ask(&format!("AUTH {user} secret")).await, "+OK");
     redis
@@ -57,7 +56,7 @@ async fn every_command_is_checked_against_the_roles() {
     let served = anonymous.ask("COMMAND LIST").await;
     assert_eq!(served.split(' ').skip(1).collect::<BTreeSet<_>>(), names, "a command has no rule here");
 
-    anonymous.all(["SET s 1 EX 600", "HSET h a 1", "RPUSH l a", "ZADD z 1 a"]).await;
+    anonymous.all(["SET s 1 EX 600", "HSET h a 1", "RPUSH l a", "ZADD z 1 a", "SADD m a"]).await;
     let [get, set] = anonymous.all([&format!("SCRIPT LOAD {GET}"), &format!("SCRIPT LOAD {SET}")]).await;
     let filled =
         |line: &str| line.replace("GET_HASH", &get).replace("SET_HASH", &set).replace("GET", GET).replace("SET", SET);
@@ -69,7 +68,7 @@ async fn every_command_is_checked_against_the_roles() {
         begins(&anonymous.ask(&line).await, "-NOAUTH");
         begins(&stranger.ask(&line).await, "-NOPERM");
     }
-    for line in ["client id", "info", "multi", "ping", "time", "hello 3"] {
+    for line in ["client id", "info", "multi", "ping", "time", "subscribe +switch-master c"] {
         begins(&anonymous.ask(line).await, "-NOAUTH");
     }
     for line in writes().map(filled) {
@@ -134,4 +133,33 @@ async fn a_certificate_is_a_login() {
     roles_on(&cluster, &[("Ringfence client", &["--read", "redis/0/own*", "--write", "redis/0/own*"])]).await;
     assert_eq!(redis.all(["SET own 1", "KEYS own*"]).await, ["+OK", "*1 own"]);
     begins(&redis.ask("SET other 1").await, "-NOPERM Ringfence client may not");
+}
+
+#[tokio::test]
+async fn a_sentinel_client_without_a_login_learns_the_new_master_and_nothing_else() {
+    let cluster = TestCluster::of(cluster(3)).await;
+    roles_on(&cluster, &[("app", &["--read", "redis/*", "--write", "redis/*"])]).await;
+    cluster.settle().await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let address = |node| cluster.node(node).redis_address().unwrap().replace(':', " ");
+    let (mut by_name, mut by_pattern) = (Redis::open(&cluster, follower).await, Redis::open(&cluster, follower).await);
+    until("the leader's address", async || {
+        let named = by_name.ask("SENTINEL get-master-addr-by-name locks").await;
+        if named.ends_with(&address(leader)) { Ok(()) } else { Err(named) }
+    })
+    .await;
+    assert_eq!(by_name.ask("SUBSCRIBE +switch-master").await, "*3 subscribe +switch-master :1");
+    begins(&by_pattern.ask("HELLO 3").await, "%7 server");
+    let replies = by_pattern.all(["CLIENT SETINFO lib-name x", "PING", "PSUBSCRIBE *"]).await;
+    assert_eq!(replies, ["+OK", "+PONG", ">3 psubscribe * :1"]);
+    begins(&by_pattern.ask("GET k").await, "-NOAUTH");
+    let mut app = logged_in(&cluster, "app").await;
+    app.number("PUBLISH news secret").await;
+    app.number("PUBLISH +switch-master forged").await;
+
+    cluster.node(leader).kill().await.unwrap();
+    let switch = format!("{} {}", address(leader), address(cluster.leader().await));
+    assert_eq!(by_pattern.reply().await, format!(">4 pmessage * +switch-master mymaster {switch}"));
+    let [usual, _of_the_cluster, asked] = [by_name.reply().await, by_name.reply().await, by_name.reply().await];
+    assert_eq!([usual, asked], ["mymaster", "locks"].map(|name| format!("*3 message +switch-master {name} {switch}")));
 }

@@ -4,5 +4,7 @@
 mod access;
 mod client;
 mod cluster;
+mod holders;
 mod limits;
+mod pipelines;
 mod protocol;

@@ -11,7 +11,7 @@ async fn the_commands_that_clients_send_on_connecting_work() {
     begins(&redis.ask("HELLO").await, "*14 server redis version 7.2.0 proto :2");
     assert!(redis.ask("INFO").await.contains("ringfence_version:"));
     assert_eq!(redis.ask("INFO replication").await, "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n");
-    assert_eq!(redis.ask("SADD s a").await, "-ERR unknown command 'SADD', with args beginning with: 's' 'a' ");
+    assert_eq!(redis.ask("XADD s a").await, "-ERR unknown command 'XADD', with args beginning with: 's' 'a' ");
     assert!(redis.ask("FLUSHDB").await.contains("redis_flush"));
     begins(&redis.ask("AUTH x").await, "-ERR AUTH <password> called without");
     begins(&redis.ask("HELLO 3 AUTH default any SETNAME me").await, "%7 server redis");

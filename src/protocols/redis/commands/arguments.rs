@@ -1,6 +1,7 @@
 //! Parses arguments that many commands share, such as options and times.
 
 use bytes::Bytes;
+use ringfence_service::proposer::wall_ms;
 
 use crate::{
     limits::DEADLINE_AHEAD_MS_MAX,
@@ -54,18 +55,15 @@ impl Time {
         matches!(self, Self::AtSeconds | Self::AtMs)
     }
 
-    /// Returns the milliseconds from now to this time, which may be in the past.
+    /// Returns the milliseconds from now to this time, which may be in the past. An absolute time
+    /// is by the state's clock, as `TIME` gives it, or a date by this member's wall clock.
     pub fn ttl_ms(self, overlay: &mut Overlay<'_>, command: &str, text: &[u8]) -> Result<i64, Error> {
         let given_ms = integer(text)?.checked_mul(self.unit_ms()).ok_or_else(|| invalid(command))?;
         if !self.is_absolute() {
             return Ok(given_ms);
         }
-        Some(given_ms.saturating_sub(overlay.clock_ms())).filter(|ttl_ms| *ttl_ms <= DEADLINE_AHEAD_MS_MAX).ok_or(
-            Error::fixed(
-                "ERR the deadline is more than ten years after TIME, which is the cluster's clock and not the date. \
-                 Compute it from TIME, or give a TTL",
-            ),
-        )
+        let is_date = given_ms.saturating_sub(overlay.stats().clock_ms.cast_signed()) > DEADLINE_AHEAD_MS_MAX;
+        Ok(given_ms.saturating_sub(if is_date { wall_ms().cast_signed() } else { overlay.clock_ms() }))
     }
 
     /// Returns [`Self::ttl_ms`], but fails if the argument isn't positive, as some commands

@@ -7,7 +7,7 @@ use sha1::{Digest as _, Sha1};
 
 use super::arguments::{Time, integer, option};
 use crate::{
-    limits::{DATABASES, ITEM_BYTES, KEYS_MAX},
+    limits::{DATABASES, ITEM_BYTES, KEYS_NARROW_MAX},
     overlay::Overlay,
     reply::{Answer, Error, OK, Reply, SYNTAX, excerpt},
     value::Value,
@@ -15,7 +15,7 @@ use crate::{
 
 /// The minimum page size of `SCAN`, even if `COUNT` is lower. Each call visits all keys with the
 /// pattern's prefix, so small pages would be expensive.
-const SCAN_KEYS_MIN: usize = KEYS_MAX / 2;
+const SCAN_KEYS_MIN: usize = KEYS_NARROW_MAX / 2;
 
 pub fn del(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
     // Check all keys first, so that a key that is too long fails the command before it deletes

@@ -8,6 +8,7 @@ pub mod arguments;
 mod hashes;
 mod keys;
 pub mod lists;
+mod sets;
 mod sorted_sets;
 mod strings;
 
@@ -145,6 +146,7 @@ pub const ALL: &[Command] = &[
     command("psubscribe", -2, Connection(Control::Subscribe { patterns: true })),
     command("pttl", 2, Read(|overlay, words| keys::ttl(overlay, &words[0], Time::Ms))),
     command("publish", 3, Write(|overlay, words| overlay.publish(&words[0], words[1].clone()).map(Reply::count))),
+    command("pubsub", -2, Read(pubsub)),
     command("punsubscribe", -1, Connection(Control::Unsubscribe { patterns: true })),
     command("quit", -1, Connection(Control::Quit)),
     command("reset", 1, Connection(Control::Reset)),
@@ -152,13 +154,18 @@ pub const ALL: &[Command] = &[
     command("role", 1, Connection(Control::Role)),
     command("rpop", -2, Write(|overlay, words| lists::pop(overlay, words, "rpop", Side::Right))),
     command("rpush", -3, Write(|overlay, words| lists::push(overlay, words, Side::Right))),
+    command("sadd", -3, Write(sets::sadd)),
     command("scan", -2, Read(keys::scan)),
+    command("scard", 2, Read(sets::scard)),
     command("script", -2, Connection(Control::Script)),
     command("select", 2, Read(keys::select)),
     command("sentinel", -2, Connection(Control::Sentinel)),
     command("set", -3, Write(strings::set)),
     command("setex", 4, Write(|overlay, words| strings::set_with_ttl(overlay, words, "setex", Time::Seconds))),
     command("setnx", 3, Write(strings::msetnx)),
+    command("sismember", 3, Read(sets::sismember)),
+    command("smembers", 2, Read(sets::smembers)),
+    command("srem", -3, Write(sets::srem)),
     command("strlen", 2, Read(strings::strlen)),
     command("subscribe", -2, Connection(Control::Subscribe { patterns: false })),
     command("time", 1, Read(keys::time)),
@@ -172,6 +179,7 @@ pub const ALL: &[Command] = &[
     command("zcard", 2, Read(sorted_sets::zcard)),
     command("zcount", 4, Read(sorted_sets::zcount)),
     command("zincrby", 4, Write(sorted_sets::zincrby)),
+    command("zinterstore", -4, Write(sorted_sets::zinterstore)),
     command("zrange", -4, Read(|overlay, words| sorted_sets::range(overlay, words, None))),
     command("zrangebyscore", -4, Read(|overlay, words| sorted_sets::range(overlay, words, order(true, false)))),
     command("zrank", 3, Read(|overlay, words| sorted_sets::rank(overlay, words, false))),
@@ -185,7 +193,11 @@ pub const ALL: &[Command] = &[
 ];
 
 pub fn named(name: &[u8]) -> Option<&'static Command> {
-    let place = ALL.binary_search_by(|command| command.name.bytes().cmp(name.iter().map(u8::to_ascii_lowercase)));
+    let mut buffer = [0; 32];
+    let lower = buffer.get_mut(..name.len())?;
+    lower.copy_from_slice(name);
+    lower.make_ascii_lowercase();
+    let place = ALL.binary_search_by(|command| command.name.as_bytes().cmp(lower));
     place.ok().map(|place| &ALL[place])
 }
 
@@ -227,4 +239,15 @@ fn ping(_: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
         [text] => Ok(Reply::Bulk(text.clone())),
         _ => Err(Error::arity("ping")),
     }
+}
+
+fn pubsub(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
+    if !arguments[0].eq_ignore_ascii_case(b"NUMSUB") {
+        return Err(Error::subcommand("PUBSUB", &arguments[0]));
+    }
+    let mut counts = Vec::new();
+    for channel in &arguments[1..] {
+        counts.extend([Reply::Bulk(channel.clone()), Reply::count(overlay.subscribers(channel)?)]);
+    }
+    Ok(Reply::Array(counts))
 }

@@ -8,8 +8,8 @@ use super::arguments::{integer, option};
 use crate::{
     numbers::{self, places},
     overlay::Overlay,
-    reply::{Answer, Error, Reply, SYNTAX},
-    value::SortedSet,
+    reply::{Answer, Error, Reply, SYNTAX, WRONG_TYPE},
+    value::{Collection as _, SortedSet, Value},
 };
 
 /// How a command interprets its range arguments.
@@ -165,4 +165,57 @@ pub fn range(overlay: &mut Overlay<'_>, arguments: &[Bytes], fixed: Option<Order
         true => Reply::Pairs(found.flat_map(|(member, score)| [Reply::Bulk(member), Reply::Double(score)]).collect()),
         false => Reply::Array(found.map(|(member, _)| Reply::Bulk(member)).collect()),
     })
+}
+
+/// `ZINTERSTORE`, with which fair semaphores drop the holders that have timed out.
+pub fn zinterstore(overlay: &mut Overlay<'_>, arguments: &[Bytes]) -> Answer {
+    let count = usize::try_from(integer(&arguments[1])?).ok().filter(|count| *count > 0);
+    let count = count.ok_or(Error::fixed("ERR at least 1 input key is needed for 'zinterstore' command"))?;
+    let (names, options) = arguments[2..].split_at_checked(count).ok_or(SYNTAX)?;
+    let (weights, aggregate) = weights_and_aggregate(options, count)?;
+    let number = |score: f64| if score.is_nan() { 0.0 } else { score };
+    let mut common: Option<SortedSet> = None;
+    for (name, weight) in names.iter().zip(weights) {
+        let mut set: SortedSet = match overlay.get(name)? {
+            None => SortedSet::new(),
+            Some(Value::SortedSet(set)) => {
+                set.iter().map(|(member, score)| (member.clone(), number(score * weight))).collect()
+            }
+            Some(Value::Set(set)) => set.iter().map(|member| (member.clone(), weight)).collect(),
+            Some(_) => return Err(WRONG_TYPE),
+        };
+        overlay.spend(set.len())?;
+        if let Some(common) = common {
+            set.retain(|member, score| {
+                common.get(member).map(|other| *score = number(aggregate(*other, *score))).is_some()
+            });
+        }
+        common = Some(set);
+    }
+    let common = common.unwrap_or_default();
+    let reply = Reply::count(common.len());
+    overlay.update(&arguments[0], common.into_value())?;
+    overlay.expire(&arguments[0], None).map(|()| reply)
+}
+
+type Aggregate = fn(f64, f64) -> f64;
+
+fn weights_and_aggregate(mut options: &[Bytes], count: usize) -> Result<(Vec<f64>, Aggregate), Error> {
+    let (mut weights, mut aggregate): (_, Aggregate) = (vec![1.0; count], std::ops::Add::add);
+    while let [word, rest @ ..] = options {
+        let (name, values) = (option(word), if option(word) == b"WEIGHTS" { count } else { 1 });
+        let (values, rest) = rest.split_at_checked(values).ok_or(SYNTAX)?;
+        match (&name[..], &option(&values[0])[..]) {
+            (b"WEIGHTS", _) => {
+                let given = values.iter().map(|text| numbers::float(text)).collect::<Option<_>>();
+                weights = given.ok_or(Error::fixed("ERR weight value is not a float"))?;
+            }
+            (b"AGGREGATE", b"SUM") => aggregate = std::ops::Add::add,
+            (b"AGGREGATE", b"MIN") => aggregate = f64::min,
+            (b"AGGREGATE", b"MAX") => aggregate = f64::max,
+            _ => return Err(SYNTAX),
+        }
+        options = rest;
+    }
+    Ok((weights, aggregate))
 }

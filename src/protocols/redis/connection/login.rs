@@ -1,4 +1,4 @@
-//! `AUTH`, `HELLO` and `CLIENT`.
+//! `AUTH`, `HELLO` and `CLIENT`, and the commands that need no login.
 
 use bytes::Bytes;
 use ringfence_core::access::UserNamed;
@@ -6,9 +6,11 @@ use ringfence_service::{ServiceError, authorization::Need};
 
 use super::{Connection, Result, describing::REDIS_VERSION};
 use crate::{
-    commands::arguments::option,
+    commands::{Action, Command, Control, arguments::option},
     numbers,
     reply::{Answer, Error, OK, Reply, SYNTAX, excerpt},
+    sentinel,
+    subscribers::Kind,
 };
 
 const DEFAULT_USER: &[u8] = b"default";
@@ -16,6 +18,25 @@ const NAME_BYTES_MAX: usize = 1024;
 const WRONG_PASSWORD: Error = Error::fixed("WRONGPASS invalid username-password pair or user is disabled.");
 
 impl Connection<'_> {
+    /// Checks that the caller has a role, unless the command is one that clients send to a
+    /// Sentinel. They send those without their login.
+    pub(super) async fn require_role(&mut self, command: &Command, arguments: &[Bytes]) -> Result<()> {
+        let is_for_sentinels = match command.action {
+            Action::Connection(Control::Auth | Control::Quit | Control::Reset) => return Ok(()),
+            Action::Connection(Control::Hello | Control::Sentinel | Control::Unsubscribe { .. }) => true,
+            // The id would reveal the number of connections.
+            Action::Connection(Control::Client) => option(&arguments[0]) != b"ID",
+            Action::Connection(Control::Subscribe { patterns }) => {
+                let kind = if patterns { Kind::Pattern } else { Kind::Channel };
+                arguments.iter().all(|name| sentinel::has_events(kind, name))
+            }
+            // Some clients begin with `PING`, to find out whether they must log in.
+            _ => command.name == "ping" && self.may_ping,
+        };
+        self.may_ping |= is_for_sentinels;
+        if is_for_sentinels { Ok(()) } else { Ok(self.service.require(&Need::Role).await?) }
+    }
+
     pub(super) async fn auth(&mut self, arguments: &[Bytes]) -> Result {
         match arguments {
             [_] if self.default_has_no_password().await? => Err(Error::fixed(
@@ -66,7 +87,6 @@ impl Connection<'_> {
         if let Some((user, password)) = login {
             self.log_in(user, password).await?;
         }
-        self.service.require(&Need::Role).await?;
         name.map(|name| self.set_name(name)).transpose()?;
         self.resp3 = resp3;
         Ok(Reply::map([

@@ -1,9 +1,10 @@
-//! The task of one connection. It runs one command at a time, even if the client pipelines its
-//! commands.
+//! The task of one connection. Its commands take effect, and are answered, in order.
 
 mod blocking;
 mod describing;
 mod login;
+mod pipeline;
+mod pipelining;
 mod queue;
 mod scripting;
 mod subscriptions;
@@ -11,30 +12,33 @@ mod transactions;
 
 use std::{
     future::poll_fn,
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     task::Poll,
 };
 
 use bytes::Bytes;
-use futures::{FutureExt as _, future::BoxFuture};
+use futures::{
+    FutureExt as _,
+    future::{BoxFuture, select},
+};
 use ringfence_core::Revision;
 use ringfence_service::{
     Leaving, Service,
-    authorization::Need,
     metrics::{REDIS, REDIS_CONNECTIONS},
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
-use self::{queue::Transaction, subscriptions::Subscriptions};
+use self::{pipeline::Pipeline, queue::Transaction, subscriptions::Subscriptions};
 use crate::{
     commands::{self, Action, Command, Control},
-    executor::Done,
+    executor::{Done, Task},
     failure::{self, Failure, loading},
     job::{Job, Step, Work},
-    limits::OUTPUT_BYTES_MAX,
+    limits::{DRAIN_TIMEOUT, OUTPUT_BYTES_MAX, PIPELINE_BYTES_MAX, STOPPING_TIMEOUT},
     reply::{Error, OK, Reply},
     request::Parser,
     shared::Shared,
@@ -53,23 +57,22 @@ pub fn serve(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     tls: bool,
 ) -> BoxFuture<'static, ()> {
-    let (socket, stopping) = (Socket::new(Box::new(stream), shared.buffered.clone()), service.stopping());
-    futures::future::select(stopping, run(shared, service, socket, tls)).map(drop).boxed()
-}
-
-fn run(shared: Arc<Shared>, service: Service, mut socket: Socket, tls: bool) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
+    let cut_off = service.stopping().then(|()| sleep(DRAIN_TIMEOUT)).boxed();
+    let served = Box::pin(async move {
+        let (mut socket, stopping) = (Socket::new(Box::new(stream), shared.buffered.clone()), service.stopping());
         let mut connection = Connection::new(&shared, service, &mut socket, tls);
-        while connection.answer_all().await.is_ok() && connection.wait().await.is_ok() {}
+        while connection.answer_all().await.is_ok() && connection.exchange(true).await.is_ok() {}
         drop(connection);
-        socket.finish().await;
-    })
+        select(pin!(socket.finish()), pin!(stopping.then(|()| sleep(STOPPING_TIMEOUT)))).await;
+    });
+    select(served, cut_off).map(drop).boxed()
 }
 
 struct Connection<'a> {
     shared: &'a Shared,
     socket: &'a mut Socket,
     parser: Parser,
+    pipeline: Pipeline,
     tls: bool,
     id: i64,
     /// The service that the connection started with, before any login.
@@ -77,6 +80,8 @@ struct Connection<'a> {
     service: Service,
     /// Resolves when the member loses its quorum.
     leaving: BoxFuture<'static, Leaving>,
+    /// The client has sent a command that Sentinel clients send.
+    may_ping: bool,
     name: Option<Bytes>,
     resp3: bool,
     database: u8,
@@ -102,6 +107,8 @@ impl<'a> Connection<'a> {
             first_service: service.clone(),
             leaving: service.leaving(),
             service,
+            pipeline: Pipeline::default(),
+            may_ping: false,
             name: None,
             resp3: false,
             database: 0,
@@ -112,25 +119,38 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Answers the requests that have arrived.
+    /// Answers the requests that have arrived. A stopping member begins no further one.
     async fn answer_all(&mut self) -> Result<(), Closed> {
         loop {
-            let request = self.parser.next(&mut self.socket.input);
-            self.socket.held = self.parser.buffered() + self.transaction.bytes() + self.subscriptions.bytes;
-            self.closes |= request.is_err();
-            let reply = match request {
-                Ok(None) => return self.socket.flush().await,
-                Ok(Some(words)) => self.answer(words).await?,
-                Err(error) => Reply::Error(error),
-            };
-            reply.encode(self.resp3, &mut self.socket.output);
+            if self.service.is_stopping() {
+                return Err(Closed);
+            }
+            self.fill_pipeline();
+            self.socket.held =
+                self.parser.buffered() + self.pipeline.bytes() + self.transaction.bytes() + self.subscriptions.bytes;
+            if self.pipeline.has_jobs() {
+                self.run_pipeline().await?;
+            } else {
+                match self.pipeline.single.take() {
+                    None => return self.socket.flush().await,
+                    Some(Ok(words)) => self.answer(words).await?,
+                    Some(Err(error)) => {
+                        Reply::Error(error).encode(self.resp3, &mut self.socket.output);
+                        return Err(Closed);
+                    }
+                }
+            }
             if self.closes {
                 return Err(Closed);
             }
-            if self.socket.output.len() >= OUTPUT_BYTES_MAX {
+            if self.pipeline.has_jobs() || self.socket.output.len() >= OUTPUT_BYTES_MAX {
                 self.socket.flush().await?;
             }
-            if !self.socket.input.is_empty() {
+            if self.pipeline.has_jobs() {
+                // Look for more commands, since a renewal may be behind those that still wait.
+                self.exchange(false).await?;
+            }
+            if self.pipeline.has_jobs() || !self.socket.input.is_empty() {
                 // Yield, so that a long pipeline of commands that never wait doesn't monopolize the
                 // thread.
                 tokio::task::yield_now().await;
@@ -138,21 +158,24 @@ impl<'a> Connection<'a> {
         }
     }
 
-    /// Waits for input or for messages, and puts the messages into the output.
-    async fn wait(&mut self) -> Result<(), Closed> {
+    /// Reads the input that has arrived, and puts new messages into the output. With `waits`, it
+    /// first waits for either.
+    async fn exchange(&mut self, waits: bool) -> Result<(), Closed> {
         poll_fn(|context| {
             if self.leaving.poll_unpin(context).is_ready() {
                 return Poll::Ready(Err(Closed));
             }
             let messages =
                 self.subscriptions.poll_next(context)?.map(|it| it.encode(self.resp3, &mut self.socket.output));
-            let input = self.socket.poll_receive(context)?;
-            if input.is_ready() || messages.is_ready() { Poll::Ready(Ok(())) } else { Poll::Pending }
+            if waits && self.socket.poll_receive(context)?.is_pending() && messages.is_pending() {
+                return Poll::Pending;
+            }
+            Poll::Ready(self.socket.read_ahead(context, PIPELINE_BYTES_MAX))
         })
         .await
     }
 
-    async fn answer(&mut self, mut words: Vec<Bytes>) -> Result<Reply, Closed> {
+    async fn answer(&mut self, mut words: Vec<Bytes>) -> Result<(), Closed> {
         let (begun, name) = (Instant::now(), words.remove(0));
         // Close the connection on an HTTP request, as Redis does. A web page could make a browser
         // send a request to this port, with Redis commands in the body.
@@ -164,28 +187,40 @@ impl<'a> Connection<'a> {
             Err(error) => Err(error.into()),
         };
         let method = commands::named(&name).map_or("unknown", |command| command.name);
-        REDIS.ended(method, failure::outcome(&result), begun.elapsed());
-        match result {
-            Ok(reply) => Ok(reply),
-            Err(Failure::Refused(error)) => {
-                self.transaction.spoil();
-                Ok(Reply::Error(error))
-            }
-            Err(Failure::Close) => Err(Closed),
-        }
+        self.reply(method, begun, result)
     }
 
-    async fn admit(&mut self, command: &Command) -> Result<()> {
-        use Control::{Auth, Hello, Quit, Reset, Sentinel, Subscribe, Unsubscribe};
+    /// Puts a command's reply into the output, and counts the command.
+    fn reply(&mut self, method: &'static str, begun: Instant, result: Result) -> Result<(), Closed> {
+        REDIS.ended(method, failure::outcome(&result), begun.elapsed());
+        let reply = match result {
+            Ok(reply) => reply,
+            Err(Failure::Refused(error)) => {
+                self.transaction.spoil();
+                Reply::Error(error)
+            }
+            Err(Failure::Close) => return Err(Closed),
+        };
+        reply.encode(self.resp3, &mut self.socket.output);
+        Ok(())
+    }
+
+    fn require_leader(&mut self) -> Result<()> {
+        if !self.shared.members.is_leaderless() {
+            return Ok(());
+        }
+        // Close after this reply, so that the client reconnects, perhaps to another member.
+        self.closes = true;
+        Err(loading("this member has no leader").into())
+    }
+
+    async fn admit(&mut self, command: &Command, arguments: &[Bytes]) -> Result<()> {
+        use Control::{Quit, Reset, Subscribe, Unsubscribe};
         let control = if let Action::Connection(control) = command.action { Some(control) } else { None };
-        if control != Some(Quit) && self.shared.members.is_leaderless() {
-            // Close after this reply, so that the client reconnects, perhaps to another member.
-            self.closes = true;
-            return Err(loading("this member has no leader").into());
+        if control != Some(Quit) {
+            self.require_leader()?;
         }
-        if !matches!(control, Some(Auth | Hello | Quit | Reset | Sentinel)) {
-            self.service.require(&Need::Role).await?;
-        }
+        self.require_role(command, arguments).await?;
         let suits_subscribers = matches!(control, Some(Subscribe { .. } | Unsubscribe { .. } | Quit | Reset));
         if self.is_subscriber() && !suits_subscribers && command.name != "ping" {
             return Err(Error::new(format!(
@@ -205,7 +240,7 @@ impl<'a> Connection<'a> {
     }
 
     async fn command(&mut self, command: &'static Command, arguments: Vec<Bytes>) -> Result {
-        self.admit(command).await?;
+        self.admit(command, &arguments).await?;
         match command.action {
             // Box these large futures, so that connections that don't use them stay small.
             Action::Connection(control) => Box::pin(self.control(control, arguments)).await,
@@ -239,8 +274,7 @@ impl<'a> Connection<'a> {
             Control::Script => self.script(&arguments).await,
             Control::Flush { all } => self.flush_keys(&arguments, all).await,
             Control::Subscribe { patterns } => {
-                let subscribers = &self.shared.executor.subscribers;
-                self.subscriptions.add(&self.service, subscribers, kind(patterns), &arguments).await
+                self.subscriptions.add(&self.service, self.shared, self.tls, kind(patterns), &arguments).await
             }
             Control::Unsubscribe { patterns } => Ok(self.subscriptions.remove(kind(patterns), arguments)),
             Control::Sentinel => Ok(self.shared.sentinel.answer(&arguments, self.tls).await?),
@@ -261,15 +295,30 @@ impl<'a> Connection<'a> {
     }
 
     async fn execute(&mut self, work: Work) -> Result<Done> {
+        let task = [Task::new(Job { database: self.database, work }, self.service.clone())];
+        while !self.service.is_stopping() {
+            if let Some(result) = self.run_tasks(&task).await.pop() {
+                return result;
+            }
+        }
+        Err(loading("this member is stopping").into())
+    }
+
+    /// Runs one batch, and returns the results of the tasks in it.
+    async fn run_tasks(&mut self, tasks: &[Arc<Task>]) -> Vec<Result<Done>> {
+        if let Err(failure) = self.require_leader() {
+            return vec![Err(failure)];
+        }
         // A client that left during a pause has probably retried elsewhere. At other times a client
         // may close its side early and still expect its commands to run.
         if self.service.was_just_paused() && self.socket.has_input_ended().await {
-            return Err(Failure::Close);
+            return vec![Err(Failure::Close)];
         }
-        let job = Job { database: self.database, work };
-        let done = Box::pin(self.shared.executor.run(&self.service, job, self.written)).await?;
-        (self.database, self.written) = (done.database, done.revision);
-        Ok(done)
+        let results = Box::pin(self.shared.executor.run(tasks, self.written)).await;
+        if let Some(Ok(done)) = results.last() {
+            (self.database, self.written) = (done.database, done.revision);
+        }
+        results
     }
 
     fn reset(&mut self) -> Reply {

@@ -1,10 +1,10 @@
 //! A connection's watched keys, and the commands that the connection has queued since `MULTI`.
 
 use crate::{
+    changes::Versions,
     commands::bytes_of,
     job::Step,
     limits::QUEUE_BYTES_MAX,
-    overlay::Versions,
     reply::{Answer, Error, OK, Reply},
 };
 

@@ -6,10 +6,10 @@ use ringfence_service::{ServiceError, authorization::Need, proposer::WriteError}
 
 use super::{Connection, Result};
 use crate::{
+    changes::Version,
     commands::arguments::{integer, option},
     job::Step,
     limits::SCRIPT_KEPT_MS,
-    overlay::Version,
     reply::{Error, OK, Reply, excerpt},
     sandbox::Script,
     scripts::{SCRIPTS, key_of_script},
@@ -19,16 +19,22 @@ const NO_SCRIPT: Error = Error::fixed("NOSCRIPT No matching script. Please use E
 
 impl Connection<'_> {
     pub(super) async fn eval(&mut self, words: Vec<Bytes>, by_hash: bool, writes: bool) -> Result {
+        let step = match self.cached_script(&words, by_hash, writes) {
+            Some(step) => step,
+            None => call(self.sources(&words[..1]).await?.pop().flatten(), &words[1..], writes),
+        };
+        self.step(step).await
+    }
+
+    /// Returns the step for an `EVAL` or `EVALSHA`, unless the script is missing from the cache.
+    pub(super) fn cached_script(&self, words: &[Bytes], by_hash: bool, writes: bool) -> Option<Step> {
         let source = if by_hash {
-            self.sources(&words[..1]).await?.pop().flatten()
+            self.shared.scripts.get(&excerpt(&words[0]).to_ascii_lowercase())?
         } else {
             self.shared.scripts.add(&words[0]);
-            Some(words[0].clone())
+            words[0].clone()
         };
-        let script = split(&words[1..]).and_then(|(keys, arguments)| {
-            Ok(Script { source: source.ok_or(NO_SCRIPT)?, keys: keys.to_vec(), arguments: arguments.to_vec(), writes })
-        });
-        self.step(script.map_or_else(|error| Step::Answered(Reply::Error(error)), Step::Script)).await
+        Some(call(Some(source), &words[1..], writes))
     }
 
     pub(super) async fn script(&mut self, arguments: &[Bytes]) -> Result {
@@ -70,12 +76,19 @@ impl Connection<'_> {
         }
         let hash = self.shared.scripts.add(source);
         let key = key_of_script(&hash);
-        if !self.is_stored(&key, source) && self.service.is_allowed(&Need::Write(Span::Key(key.clone()))) {
+        // At a rate limit, a quota or the state's bound, only this member caches the script. The
+        // client may need the script at once, to renew or release its locks.
+        if !self.is_stored(&key, source)
+            && self.service.is_allowed(&Need::Write(Span::Key(key.clone())))
+            && self.service.count_request().is_ok()
+        {
             let put = Put { end: PutEnd::AfterMs(SCRIPT_KEPT_MS), ..Put::new(key, source.clone()) };
-            match self.shared.executor.write(&self.service, &Txn { then: vec![Op::Put(put)], ..Txn::default() }).await {
-                // Ignore the error if a quota or the state's memory limit is reached. The script is
-                // still cached on this member, and the client needs the script to release its
-                // locks.
+            match self
+                .shared
+                .executor
+                .write(&self.service.uncounted(), &Txn { then: vec![Op::Put(put)], ..Txn::default() })
+                .await
+            {
                 Ok(_) | Err(ServiceError::Full { .. } | ServiceError::Write(WriteError::StateFull { .. })) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -91,6 +104,13 @@ impl Connection<'_> {
         state.key_ref(key).is_some_and(|stored| stored.value == source)
             && Version::of(&state, key).end_ms > now_ms + SCRIPT_KEPT_MS / 2
     }
+}
+
+fn call(source: Option<Bytes>, words: &[Bytes], writes: bool) -> Step {
+    let script = split(words).and_then(|(keys, arguments)| {
+        Ok(Script { source: source.ok_or(NO_SCRIPT)?, keys: keys.to_vec(), arguments: arguments.to_vec(), writes })
+    });
+    script.map_or_else(|error| Step::Answered(Reply::Error(error)), Step::Script)
 }
 
 /// Splits the words after a script into its keys and its arguments.

@@ -1,9 +1,8 @@
 //! A connection's subscriptions to channels and patterns. Each subscription is a watch on the keys
-//! that hold the messages.
+//! that hold the messages, or follows the Sentinel's announcements.
 
 use std::{
     collections::BTreeMap,
-    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -15,6 +14,7 @@ use futures::{
 use ringfence_core::Span;
 use ringfence_service::{
     Service, ServiceError,
+    authorization::Need,
     streams::WatchStream,
     watch::{Begin, Filter, Step},
 };
@@ -25,8 +25,10 @@ use crate::{
     limits::{SUBSCRIPTION_BYTES, SUBSCRIPTIONS_MAX},
     overlay::check_length,
     reply::{Error, Reply},
+    sentinel::{self, SWITCH},
+    shared::Shared,
     socket::Closed,
-    subscribers::{CHANNELS, Kind, Subscriber, Subscribers},
+    subscribers::{CHANNELS, Kind, Subscriber},
     value::Value,
 };
 
@@ -54,7 +56,8 @@ impl Subscriptions {
     pub async fn add(
         &mut self,
         service: &Service,
-        subscribers: &Arc<Subscribers>,
+        shared: &Shared,
+        tls: bool,
         kind: Kind,
         names: &[Bytes],
     ) -> Result<Reply, Failure> {
@@ -63,20 +66,22 @@ impl Subscriptions {
         }
         // Catch up first. Otherwise a lagging member would deliver messages from before the
         // subscription.
-        service.catch_up().await?;
+        if kind == Kind::Pattern || !names.iter().all(|name| sentinel::has_events(kind, name)) {
+            service.catch_up().await?;
+        }
         let mut watches = Vec::with_capacity(names.len());
         for name in names {
             let key = Bytes::from([CHANNELS, if kind == Kind::Pattern { glob::prefix(name)? } else { name }].concat());
             check_length(&key)?;
             let span = if kind == Kind::Pattern { Span::Prefix(key) } else { Span::Key(key) };
             let is_new = !self.open.contains_key(&(kind, name.clone()));
-            watches.push(if is_new { Some(watch_puts(service, span).await?) } else { None });
+            watches.push(if is_new { Some(open(service, shared, tls, (kind, name), span).await?) } else { None });
         }
         let replies = names.iter().zip(watches).map(|(name, watch)| {
             if let Some(watch) = watch.filter(|_| !self.open.contains_key(&(kind, name.clone()))) {
-                let (messages, end) = stream::abortable(messages(watch, (kind == Kind::Pattern).then(|| name.clone())));
+                let (messages, end) = stream::abortable(watch);
                 self.messages.push(messages);
-                self.open.insert((kind, name.clone()), (end, subscribers.add(kind, name.clone())));
+                self.open.insert((kind, name.clone()), (end, shared.executor.subscribers.add(kind, name.clone())));
                 self.bytes += SUBSCRIPTION_BYTES + name.len();
             }
             self.confirmation(kind, "subscribe", Some(name.clone()))
@@ -121,24 +126,47 @@ impl Subscriptions {
     }
 }
 
+/// Opens one subscription. A caller without a role gets only the Sentinel's announcements.
+async fn open(
+    service: &Service,
+    shared: &Shared,
+    tls: bool,
+    (kind, name): (Kind, &Bytes),
+    span: Span,
+) -> Result<Messages, ServiceError> {
+    let (pattern, mut sources) = ((kind == Kind::Pattern).then(|| name.clone()), Vec::new());
+    if !sentinel::has_events(kind, name) || kind == Kind::Pattern && service.is_allowed(&Need::Role) {
+        sources.push(messages(watch_puts(service, span).await?, pattern.clone()));
+    }
+    if name == SWITCH || kind == Kind::Pattern && glob::matches(name, SWITCH.as_bytes()) {
+        let switches = shared.sentinel.clone().switches(tls).await;
+        sources.push(switches.map(move |text| Ok(push(pattern.as_ref(), SWITCH.into(), text.into()))).boxed());
+    }
+    Ok(if sources.len() == 1 { sources.remove(0) } else { stream::select_all(sources).boxed() })
+}
+
+fn push(pattern: Option<&Bytes>, channel: Bytes, text: Bytes) -> Reply {
+    let kind = Bytes::from(if pattern.is_some() { "pmessage" } else { "message" });
+    Reply::Push([kind].into_iter().chain(pattern.cloned()).chain([channel, text]).map(Reply::Bulk).collect())
+}
+
 fn messages(watch: WatchStream, pattern: Option<Bytes>) -> Messages {
     let next = |(mut watch, pattern): (WatchStream, Option<Bytes>)| async move {
         let Step::Events(changes) = watch.next(None).await else { return Some((Err(Closed), (watch, pattern))) };
         let mut pushes = Vec::new();
         for put in changes.iter().flat_map(|change| watch.watching.select(change)).map(|event| event.version()) {
             let channel = put.key.slice(CHANNELS.len()..);
-            let head = match &pattern {
-                None => vec![Reply::bulk("message"), Reply::Bulk(channel)],
-                Some(pattern) if glob::matches(pattern, &channel) => {
-                    vec![Reply::bulk("pmessage"), Reply::Bulk(pattern.clone()), Reply::Bulk(channel)]
-                }
-                Some(_) => continue,
-            };
+            // Skip a Sentinel's channels, or a publisher could send clients to another server.
+            if sentinel::has_events(Kind::Channel, &channel)
+                || pattern.as_ref().is_some_and(|it| !glob::matches(it, &channel))
+            {
+                continue;
+            }
             // `PUBLISH` stores a list of messages. Any other value, written through another
             // protocol, counts as one message.
             let messages =
                 if let Value::List(all) = Value::decode(put.value.clone()) { all } else { [put.value].into() };
-            pushes.extend(messages.into_iter().map(|text| Reply::Push([&head[..], &[Reply::Bulk(text)]].concat())));
+            pushes.extend(messages.into_iter().map(|text| push(pattern.as_ref(), channel.clone(), text)));
         }
         Some((Ok(Reply::Several(pushes)), (watch, pattern)))
     };

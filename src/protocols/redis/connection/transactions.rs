@@ -6,9 +6,8 @@ use ringfence_core::{Delete, Op, Span, Txn};
 use super::{Connection, Result, queue::Transaction};
 use crate::{
     commands::arguments::option,
-    executor::explain,
     job::{Step, Work},
-    limits::{DATABASES, ITEM_BYTES, KEYS_MAX},
+    limits::{DATABASES, ITEM_BYTES, keys_max},
     overlay::{Halt, key_of},
     reply::{Error, OK, Reply, SYNTAX},
 };
@@ -23,10 +22,11 @@ impl Connection<'_> {
         self.transaction.is_spoilt = true;
         let done = self.execute(Work::One(Step::Watch(names))).await?;
         let Transaction { watched, watched_bytes, is_spoilt, .. } = &mut self.transaction;
-        if watched.len() + done.seen.keys().filter(|key| !watched.contains_key(*key)).count() > KEYS_MAX {
-            return Err(explain(Halt::TooManyKeys).into());
+        let most = keys_max(self.shared.executor.replica.level());
+        if watched.len() + done.watched.keys().filter(|key| !watched.contains_key(*key)).count() > most {
+            return Err(Error::from(Halt::TooManyKeys(most)).into());
         }
-        for (key, version) in done.seen {
+        for (key, version) in done.watched {
             watched.entry(key).or_insert(version);
         }
         *watched_bytes = watched.keys().map(|key| ITEM_BYTES + key.len()).sum();

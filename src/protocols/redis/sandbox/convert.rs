@@ -34,7 +34,12 @@ pub fn to_lua(lua: &Lua, reply: &Reply) -> mlua::Result<Value> {
         Reply::Text(text) => string(text.as_bytes()),
         Reply::Double(number) => string(numbers::show(*number).as_bytes()),
         Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
-        Reply::Array(all) | Reply::Map(all) | Reply::Pairs(all) | Reply::Push(all) | Reply::Several(all) => {
+        Reply::Array(all)
+        | Reply::Map(all)
+        | Reply::Pairs(all)
+        | Reply::Set(all)
+        | Reply::Push(all)
+        | Reply::Several(all) => {
             let table = lua.create_table()?;
             all.iter().try_for_each(|item| table.raw_push(to_lua(lua, item)?)).map(|()| Value::Table(table))
         }

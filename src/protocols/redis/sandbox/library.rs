@@ -6,10 +6,10 @@
 
 use mlua::{Error, Function, Lua, LuaString, MultiValue, Table, Value};
 
-use super::convert::text_in;
+use super::{convert::text_in, pattern::find};
 use crate::{budget::Budget, scripts::hash_of};
 
-const BASE: &[&str] = &["assert", "ipairs", "pairs", "tonumber", "tostring", "type"];
+const BASE: &[&str] = &["assert", "ipairs", "next", "pairs", "select", "tonumber", "tostring", "type"];
 /// Maximum number of values that `unpack` returns. mlua keeps those values on a stack with 8000
 /// slots.
 const UNPACKED_MAX: i64 = 7000;
@@ -18,7 +18,7 @@ const UNPACKED_MAX: i64 = 7000;
 const MOVED_MAX: i64 = 1 << 16;
 
 /// Returns the script's environment, and its table `redis`.
-pub fn environment(lua: &Lua, budget: Budget) -> mlua::Result<(Table, Table)> {
+pub fn environment(lua: &Lua, budget: &Budget) -> mlua::Result<(Table, Table)> {
     let (globals, own, redis) = (lua.globals(), lua.create_table_with_capacity(0, 16)?, redis(lua)?);
     let copy = |from: &Table, to: &Table, names: &[&str]| {
         names.iter().try_for_each(|name| to.raw_set(*name, from.raw_get::<Value>(*name)?))
@@ -27,13 +27,15 @@ pub fn environment(lua: &Lua, budget: Budget) -> mlua::Result<(Table, Table)> {
     let math: Table = globals.raw_get("math")?;
     ["random", "randomseed"].into_iter().try_for_each(|name| math.raw_set(name, Value::Nil))?;
     let (string, table) = (lua.create_table()?, lua.create_table()?);
-    copy(&globals.raw_get("string")?, &string, &["len", "sub"])?;
+    copy(&globals.raw_get("string")?, &string, &["format", "len", "sub"])?;
+    let [of_find, of_insert, of_remove] = [(); 3].map(|()| budget.clone());
+    string.raw_set("find", lua.create_function(move |lua, arguments| find(lua, arguments, &of_find))?)?;
     // Replace the strings' metatable. Otherwise a method call on a string could reach the
     // unrestricted `string` library.
     lua.set_type_metatable::<LuaString>(Some(lua.create_table_from([("__index", &string)])?));
     copy(&globals.raw_get("table")?, &table, &["concat"])?;
-    table.raw_set("insert", lua.create_function(move |lua, arguments| insert(lua, arguments, &budget))?)?;
-    table.raw_set("remove", lua.create_function(move |_, arguments| remove(arguments, &budget))?)?;
+    table.raw_set("insert", lua.create_function(move |lua, arguments| insert(lua, arguments, &of_insert))?)?;
+    table.raw_set("remove", lua.create_function(move |_, arguments| remove(arguments, &of_remove))?)?;
     for (name, library) in [("math", &math), ("string", &string), ("table", &table), ("redis", &redis)] {
         own.raw_set(name, library)?;
     }

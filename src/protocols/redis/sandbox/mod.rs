@@ -7,6 +7,7 @@
 
 mod convert;
 mod library;
+mod pattern;
 
 use std::cell::{Cell, RefCell};
 
@@ -41,7 +42,7 @@ pub struct Script {
 /// Checks that a script compiles.
 pub fn check(source: &[u8], overlay: &mut Overlay<'_>) -> Result<(), Error> {
     check_size(source, overlay)?;
-    let compiled = interpreter(overlay.budget).and_then(|lua| load(&lua, source).into_function().map(drop));
+    let compiled = interpreter(overlay.budget.clone()).and_then(|lua| load(&lua, source).into_function().map(drop));
     compiled.map_err(|error| explain(&error, source, overlay))
 }
 
@@ -49,7 +50,7 @@ pub fn check(source: &[u8], overlay: &mut Overlay<'_>) -> Result<(), Error> {
 pub fn run(script: &Script, overlay: &mut Overlay<'_>) -> Answer {
     check_size(&script.source, overlay)?;
     let database = overlay.database;
-    let result = interpreter(overlay.budget).and_then(|lua| {
+    let result = interpreter(overlay.budget.clone()).and_then(|lua| {
         let result = call(&lua, script, overlay)?;
         Ok(convert::to_reply(&result, overlay, 0))
     });
@@ -86,7 +87,7 @@ fn load<'a>(lua: &Lua, source: &'a [u8]) -> mlua::chunk::Chunk<'a> {
 }
 
 fn call(lua: &Lua, script: &Script, overlay: &mut Overlay<'_>) -> mlua::Result<Value> {
-    let (environment, redis) = library::environment(lua, overlay.budget)?;
+    let (environment, redis) = library::environment(lua, &overlay.budget)?;
     for (name, words) in [("KEYS", &script.keys), ("ARGV", &script.arguments)] {
         environment.raw_set(name, convert::to_lua(lua, &Reply::list(words))?)?;
     }
@@ -120,9 +121,10 @@ fn command(values: &MultiValue, writes: bool, overlay: &mut Overlay<'_>) -> Answ
     let Some((name, arguments)) = words.split_first() else {
         return Err(Error::fixed("ERR Please specify at least one argument for this redis lib call"));
     };
-    commands::named(name).ok_or(Error::fixed("ERR Unknown Redis command called from script"))?;
-    let command = commands::find(name, arguments);
-    let command = command.map_err(|_| Error::fixed("ERR Wrong number of args calling Redis command from script"))?;
+    let command = commands::find(name, arguments).map_err(|_| match commands::named(name) {
+        Some(_) => Error::fixed("ERR Wrong number of args calling Redis command from script"),
+        None => Error::fixed("ERR Unknown Redis command called from script"),
+    })?;
     if !writes && matches!(command.action, Action::Write(_)) {
         return Err(Error::fixed("ERR Write commands are not allowed from read-only scripts."));
     }

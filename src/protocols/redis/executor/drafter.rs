@@ -1,0 +1,90 @@
+//! Runs a batch on the local state, with each job on the threads of its tier.
+
+use std::{num::NonZero, sync::Arc, time::Duration};
+
+use ringfence_replica::{Replica, blocking};
+use tokio::{sync::Semaphore, task::yield_now, time::Instant};
+
+use super::task::{Progress, Task};
+use crate::{
+    batch::Batch,
+    budget::{Budget, Tier},
+    draft::Draft,
+    failure::Failure,
+    job::Run,
+    overlay::Halt,
+    subscribers::Subscribers,
+};
+
+/// Maximum number of threads for each of the two upper tiers. Each is also limited to half the
+/// number of processors.
+const THREADS_MAX: usize = 4;
+/// A batch takes no further job after this time, because its first jobs wait for their replies.
+const BATCH_TIME_MAX: Duration = Duration::from_millis(250);
+/// A batch lets the thread's other tasks run after this time.
+const SLICE: Duration = Duration::from_millis(2);
+
+pub struct Drafter {
+    replica: Arc<Replica>,
+    subscribers: Arc<Subscribers>,
+    wide_threads: Arc<Semaphore>,
+    slow_threads: Arc<Semaphore>,
+}
+
+impl Drafter {
+    pub fn new(replica: Arc<Replica>, subscribers: Arc<Subscribers>) -> Self {
+        let processors = if cfg!(madsim) { 1 } else { std::thread::available_parallelism().map_or(1, NonZero::get) };
+        let threads = || Arc::new(Semaphore::new((processors / 2).clamp(1, THREADS_MAX)));
+        Self { replica, subscribers, wide_threads: threads(), slow_threads: threads() }
+    }
+
+    /// Runs the first task, and as many of the following ones as can share its transaction.
+    pub async fn draft(&self, mut tasks: &[Arc<Task>]) -> Result<Draft, Failure> {
+        let (mut batch, begun) = (Box::new(Batch::new(self.replica.state().1)), Instant::now());
+        let mut yielded = begun;
+        while let [task, rest @ ..] = tasks {
+            let Progress { tier, is_alone, .. } = *task.progress.lock();
+            let is_alone = is_alone || tier == Tier::Slow;
+            if !batch.is_empty() && (is_alone || begun.elapsed() > BATCH_TIME_MAX) {
+                break;
+            }
+            if yielded.elapsed() > SLICE {
+                yield_now().await;
+                yielded = Instant::now();
+            }
+            let run;
+            (batch, run) = self.run(batch, task, tier).await?;
+            if tier != Tier::Slow && matches!(run.outcome.reply, Err(Halt::Exceeded(_))) {
+                task.progress.lock().tier = if tier == Tier::Small { Tier::Wide } else { Tier::Slow };
+            } else if batch.add(run) && !is_alone {
+                tasks = rest;
+            } else {
+                break;
+            }
+        }
+        Ok(batch.finish())
+    }
+
+    async fn run(&self, mut batch: Box<Batch>, task: &Arc<Task>, tier: Tier) -> Result<(Box<Batch>, Run), Failure> {
+        let (task, subscribers) = (task.clone(), self.subscribers.clone());
+        let run = move |batch: Box<Batch>| {
+            let run = batch.run(&task.job, &|need| task.service.is_allowed(need), &subscribers, Budget::of(tier));
+            (batch, run)
+        };
+        let threads = match tier {
+            Tier::Small => return Ok(run(batch)),
+            Tier::Wide => &self.wide_threads,
+            Tier::Slow => &self.slow_threads,
+        };
+        let thread = threads.clone().acquire_owned().await.map_err(|_| Failure::Close)?;
+        if batch.is_empty() {
+            // The state may have changed during the wait for a thread.
+            *batch = Batch::new(self.replica.state().1);
+        }
+        let run = move || {
+            let _held_until_the_run_ends = thread;
+            run(batch)
+        };
+        blocking(run).await.map_err(|_| Failure::Close)
+    }
+}
