@@ -124,6 +124,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("redis_owners", "no two holders believe in a lock at the same time", redis::owners::check),
     ("redis_tokens", "each new holder has a higher token, and renewals keep it", redis::tokens::check),
     ("redis_expiry", "a key lives as long as its TTL, and little longer", redis::expiry::check),
+    ("redis_scripts", "a script over several keys runs atomically, once and in order", redis::scripts::check),
     ("redis_messages", "a subscriber receives each message once, in order", redis::messages::check),
     (
         "sets",

@@ -25,6 +25,20 @@ pub struct Redis {
     pub beliefs: Vec<Belief>,
     /// The subscriptions, sorted by start time.
     pub subscriptions: Vec<Subscription>,
+    /// The scripts over several keys, in the order in which they were sent.
+    pub tallies: Vec<Tally>,
+}
+
+/// A script that increments one of several counters and their total, and stores its own id. It
+/// returns the new total, the sum of the counters, and the id of the script before it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tally {
+    pub client: ClientId,
+    pub id: String,
+    pub start: Time,
+    /// The time of the reply, or the start if no reply came.
+    pub end: Time,
+    pub outcome: Outcome,
 }
 
 /// A command, script or transaction on one key. Each attempt to take a lock uses a new, unique

@@ -47,6 +47,9 @@ pub fn events(history: &History) -> Vec<Event> {
     for call in &history.redis.calls {
         all.add(call.end, Lane::Clients, call.to_string());
     }
+    for tally in &history.redis.tallies {
+        all.add(tally.end, Lane::Clients, format!("{}: tally {} → {:?}", tally.client, tally.id, tally.outcome));
+    }
     for tried in &history.liveness {
         all.add(tried.from, Lane::Clients, format!("must work from here on: {}", tried.what));
         if let Some(done) = tried.done {

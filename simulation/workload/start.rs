@@ -77,6 +77,7 @@ enum SimulatedKind {
     ZooKeeperLocker,
     RedisLocker(super::redis::Recipe),
     RedisRacer,
+    RedisTallier,
     RedisPublisher,
     RedisSubscriber,
     SetLocker,
@@ -160,6 +161,7 @@ fn with_redis(mut kinds: Vec<Kind>) -> Vec<Kind> {
     kinds.extend(
         [lockers, others].concat().repeat(3).into_iter().chain([SimulatedKind::RedisPublisher]).map(Kind::Command),
     );
+    kinds.extend([Kind::Command(SimulatedKind::RedisTallier)].repeat(3));
     kinds
 }
 
@@ -320,6 +322,7 @@ fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = (
         SimulatedKind::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
         SimulatedKind::RedisLocker(recipe) => Box::pin(redis::locker(worker, recipe)),
         SimulatedKind::RedisRacer => Box::pin(redis::racer(worker)),
+        SimulatedKind::RedisTallier => Box::pin(redis::tallier(worker)),
         SimulatedKind::RedisPublisher => Box::pin(redis::publisher(worker)),
         SimulatedKind::RedisSubscriber => Box::pin(redis::subscriber(worker)),
         SimulatedKind::SetLocker => Box::pin(coordination::set_locker(worker)),

@@ -6,6 +6,7 @@ pub(super) mod messages;
 mod model;
 pub(super) mod owners;
 mod replay;
+pub(super) mod scripts;
 pub(super) mod tokens;
 
 #[cfg(test)]

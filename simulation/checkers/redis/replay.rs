@@ -75,10 +75,11 @@ impl<'a> Replay<'a> {
             let watched = self.between(*from, call.end);
             return self.changes_of(&call.key).iter().any(|change| watched.contains(&change.position));
         }
-        (window.start.saturating_sub(1)..window.end).any(|position| {
-            let key = self.state(&call.key, position);
-            self.fits(call, (key, key), window.clone(), position)
-        })
+        let after_entries = (window.start.saturating_sub(1)..window.end).map(|at| (at, self.state(&call.key, at)));
+        // A read that shares a transaction with a write takes effect in the middle of an entry.
+        let changes = self.changes_of(&call.key).iter().filter(|change| window.contains(&change.position));
+        let mut states = after_entries.chain(changes.map(|change| (change.position, change.after)));
+        states.any(|(position, key)| self.fits(call, (key, key), window.clone(), position))
     }
 
     /// Describes the key and the clock around a call.

@@ -1,11 +1,11 @@
 use std::collections::BTreeMap;
 
-use super::{expiry, linearizable, messages, owners, tokens};
+use super::{expiry, linearizable, messages, owners, scripts, tokens};
 use crate::{
     checkers::hand::{accepts, calls, log, rejects, version},
     history::{
         Entry, History, Time,
-        redis::{Belief, Call, Command, KeyState, Outcome, Reply, Stored, Subscription, Value},
+        redis::{Belief, Call, Command, KeyState, Outcome, Reply, Stored, Subscription, Tally, Value},
     },
 };
 
@@ -190,4 +190,24 @@ fn a_published_message_must_match_its_reply() {
     accepts(messages::check, &published("a", number(0)));
     rejects(messages::check, &published("d", number(0)), "lost");
     rejects(messages::check, &published("a", Outcome::Refused("LOADING".into())), "despite");
+}
+
+#[test]
+fn a_script_over_several_keys_is_atomic_and_runs_once_in_order() {
+    let got = |total, sum, previous: &str| {
+        Outcome::Replied(Reply::Array(vec![Reply::Number(total), Reply::Number(sum), Reply::Text(previous.into())]))
+    };
+    let pipeline = |first, second| {
+        let tally = |id: &str, outcome| Tally { client: 1, id: id.into(), start: MS, end: 2 * MS, outcome };
+        let mut history = history(&[], Vec::new());
+        history.redis.tallies = vec![tally("a", first), tally("b", second)];
+        history
+    };
+    accepts(scripts::check, &pipeline(got(1, 1, "none"), got(2, 2, "a")));
+    accepts(scripts::check, &pipeline(Outcome::Unknown, got(2, 2, "a")));
+    rejects(scripts::check, &pipeline(got(1, 1, "none"), got(2, 1, "a")), "add up");
+    rejects(scripts::check, &pipeline(got(1, 1, "none"), got(1, 1, "none")), "have place 1");
+    rejects(scripts::check, &pipeline(got(1, 1, "none"), got(3, 3, "a")), "ran twice");
+    rejects(scripts::check, &pipeline(got(2, 2, "b"), got(1, 1, "none")), "overtook");
+    rejects(scripts::check, &pipeline(Outcome::Refused("LOADING".into()), got(2, 2, "a")), "despite");
 }

@@ -18,7 +18,7 @@ use crate::{
 
 /// The errors that faults can cause. Any other error is recorded as a reply, which the checkers
 /// reject.
-const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
+pub(super) const REFUSALS: [&str; 2] = ["LOADING", "TRYAGAIN"];
 /// All Redis workers pause together for `REST` at the end of each period of this length.
 const PERIOD: Duration = Duration::from_secs(15);
 const REST: Duration = Duration::from_secs(4);
@@ -76,7 +76,7 @@ impl Client {
 
     /// Returns the open connection, or opens a new one. Sometimes drops a working connection, to
     /// move to another server.
-    async fn connect(&mut self) -> Option<Socket> {
+    pub async fn connect(&mut self) -> Option<Socket> {
         if let Some(socket) = self.socket.take().filter(|_| self.worker.chance(0.95)) {
             return Some(socket);
         }

@@ -9,5 +9,7 @@ pub(super) const ABORTED: &str = "Redis EXEC was aborted";
 pub(super) const REFUSED: &str = "Redis command was refused";
 pub(super) const UNANSWERED: &str = "Redis command got no reply";
 pub(super) const MESSAGE: &str = "Redis subscriber received a message";
+pub(super) const TALLIED: &str = "Redis pipeline of scripts over several keys was answered";
 
-pub const ALL: &[&str] = &[STRING_TAKEN, HASH_TAKEN, TIME_TAKEN, LAPSED, ABORTED, REFUSED, UNANSWERED, MESSAGE];
+pub const ALL: &[&str] =
+    &[STRING_TAKEN, HASH_TAKEN, TIME_TAKEN, LAPSED, ABORTED, REFUSED, UNANSWERED, MESSAGE, TALLIED];

@@ -1,0 +1,48 @@
+//! A script over several keys runs atomically and at most once, and never after a refusal. Scripts
+//! keep the order of their pipeline, and follow every script that was answered before they began.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checkers::{Findings, facts::Facts},
+    history::redis::{Outcome, Reply, Tally},
+};
+
+pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    let tallies = &facts.history.redis.tallies;
+    let refused = tallies.iter().filter(|tally| matches!(tally.outcome, Outcome::Refused(_)));
+    let refused: BTreeSet<&str> = refused.map(|tally| tally.id.as_str()).collect();
+    let (mut ids, mut places) = (BTreeMap::new(), BTreeMap::new());
+    let mut answered: Vec<(&Tally, i64)> = Vec::new();
+    for tally in tallies {
+        let Outcome::Replied(reply) = &tally.outcome else { continue };
+        let mut broken = |why: String| findings.broken(tally.end, format!("tally {} got {reply:?}: {why}", tally.id));
+        let Some((total, previous)) = consistent(reply) else {
+            broken("the counters don't add up".to_owned());
+            continue;
+        };
+        for (place, id) in [(total - 1, previous), (total, tally.id.as_str())] {
+            if refused.contains(id) {
+                broken(format!("{id} ran despite its refusal"));
+            }
+            if let Some(other) = ids.insert(place, id).filter(|other| *other != id) {
+                broken(format!("both {other} and {id} have place {place}"));
+            }
+            if places.insert(id, place).is_some_and(|other| other != place) {
+                broken(format!("{id} ran twice"));
+            }
+        }
+        let precedes = |earlier: &Tally| earlier.client == tally.client || earlier.end < tally.start;
+        if let Some((earlier, _)) = answered.iter().find(|(earlier, place)| *place > total && precedes(earlier)) {
+            broken(format!("it overtook {}", earlier.id));
+        }
+        answered.push((tally, total));
+    }
+}
+
+/// Returns the total and the previous id, if the counters add up to that total.
+fn consistent(reply: &Reply) -> Option<(i64, &str)> {
+    let Reply::Array(parts) = reply else { return None };
+    let [Reply::Number(total), Reply::Number(sum), Reply::Text(previous)] = &parts[..] else { return None };
+    (total == sum).then_some((*total, previous.as_str()))
+}
