@@ -37,12 +37,13 @@ def check_go() -> None:
 
 
 def check_java() -> None:
-    install.java("Locks.java")
+    for program in HERE.glob("*.java"):
+        install.java(program.name)
 
 
 def check_node() -> None:
     need("node")
-    for name in ("locks.mjs", "fenced.mjs"):
+    for name in ("locks.mjs", "sentinels.mjs", "fenced.mjs"):
         run("node", "--check", install.saved(name, HOME / "examples"))
 
 

@@ -1,4 +1,4 @@
-<!-- The libraries of Locks.java. -->
+<!-- The libraries of the Java programs. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>ringfence</groupId>
@@ -19,6 +19,11 @@
       <groupId>io.lettuce</groupId>
       <artifactId>lettuce-core</artifactId>
       <version>6.6.0.RELEASE</version>
+    </dependency>
+    <dependency>
+      <groupId>redis.clients</groupId>
+      <artifactId>jedis</artifactId>
+      <version>5.2.0</version>
     </dependency>
     <!-- Spring's classes name these annotations, and javac warns without them. -->
     <dependency>

@@ -21,6 +21,7 @@ from typing import Callable
 import install
 from cluster import Failed, Program
 from demo import demo
+from failovers import readers, roles, sentinels
 from install import HERE, HOME
 from measures import contention, rate
 from servers import Members, Proxy, ask, expect, succeeds
@@ -69,8 +70,16 @@ def examples(members: Members) -> None:
         newest = token
 
 
-OTHERS = {test.__name__: test for test in (examples, demo, contention, rate)}
-USUAL = [*LIBRARIES, "examples", "demo"]
+OTHERS: dict[str, Callable[[Members], None]] = {
+    "examples": examples,
+    "demo": demo,
+    "sentinels": sentinels,
+    "roles": roles,
+    "readers": readers,
+    "contention": contention,
+    "rate": rate,
+}
+USUAL = [*LIBRARIES, "examples", "demo", "roles", "readers"]
 
 
 def attempt(name: str, work: Callable[[], object], place: Path = HOME) -> str:
