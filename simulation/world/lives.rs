@@ -157,8 +157,8 @@ impl World {
         true
     }
 
-    /// Marks the server as allowed to exit with an error until its next start, because its disk
-    /// fails or is full.
+    /// Marks the server as allowed to exit with an error until it starts on a working disk,
+    /// because its disk fails or is full.
     pub fn excuse(&self, id: u64) {
         if let Some(server) = self.inner().servers.get_mut(&id) {
             server.excused = true;
@@ -190,7 +190,7 @@ impl World {
             server.paused = false;
             server.off = false;
             server.failure = None;
-            server.excused = false;
+            server.excused = server.disk.is_failing();
             server.stop = Some(stop);
             (node, server.life, self.settings(id, server), stopped)
         };

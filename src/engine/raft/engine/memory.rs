@@ -189,6 +189,12 @@ impl MemoryDisk {
         self.inner.lock().full = full;
     }
 
+    /// Whether writes or syncs are set to fail.
+    pub fn is_failing(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.full || inner.fail_syncs
+    }
+
     /// Sets the number of free bytes that the disk reports. This number doesn't affect whether
     /// writes succeed.
     pub fn set_room(&self, bytes: u64) {
