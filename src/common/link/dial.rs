@@ -96,7 +96,10 @@ async fn reach(port: &Port) -> io::Result<Option<Box<dyn Wire>>> {
     if !ringfence_probes::hooks::links() {
         return Ok(None);
     }
+    #[cfg(madsim)]
     let stream = TcpStream::connect(&port.address).await?;
+    #[cfg(not(madsim))]
+    let stream = ringfence_tls::lookup::connect(&port.address).await?;
     prepare(port, &stream)?;
     Ok(Some(Box::new(stream)))
 }

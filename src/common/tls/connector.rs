@@ -170,8 +170,7 @@ impl<'a> Host<'a> {
     }
 
     async fn reach(&self) -> Result<TcpStream, ConnectFailure> {
-        let host = self.host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(self.host);
-        let stream = TcpStream::connect((host, self.port)).await?;
+        let stream = crate::lookup::connect(&format!("{}:{}", self.host, self.port)).await?;
         // A request is one small write, so disable Nagle's algorithm.
         stream.set_nodelay(true)?;
         Ok(stream)

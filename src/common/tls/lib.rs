@@ -44,6 +44,7 @@ mod error;
 mod failures;
 mod greeted;
 mod group;
+pub mod lookup;
 mod material;
 mod plain;
 mod reasons;

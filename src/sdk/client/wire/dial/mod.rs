@@ -7,7 +7,7 @@ mod tls;
 use std::{error::Error, future::Future, time::Duration};
 
 use ringfence_link::Port;
-use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE};
+use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, lookup};
 use tonic::{
     Request, Status,
     service::{Interceptor, interceptor::InterceptedService},
@@ -80,7 +80,7 @@ impl Dialer {
         let endpoint = endpoint.connect_timeout(self.connect_timeout);
         let channel = match &self.tls {
             Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
-            None => endpoint.connect_lazy(),
+            None => endpoint.connect_with_connector_lazy(lookup::plain_connector(self.connect_timeout)),
         };
         InterceptedService::new(channel, Signature(self.credentials.clone(), self.traces.clone()))
     }
