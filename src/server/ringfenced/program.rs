@@ -1,7 +1,7 @@
 //! The program's main flow: parses the command line, runs the server, and returns the exit code.
 
 use std::{
-    io::Write,
+    io::{IsTerminal, Write},
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
@@ -109,6 +109,20 @@ fn end_of_stdin(is_watched: bool) -> mpsc::Receiver<()> {
     receiver
 }
 
+/// Keeps SIGHUP, which log rotation and reload commands send, from ending the server. A server that
+/// logs to a terminal still ends with that terminal.
+fn ignore_hangups() {
+    if !std::io::stderr().is_terminal()
+        && let Ok(mut hangups) = signal(SignalKind::hangup())
+    {
+        tokio::spawn(async move {
+            while hangups.recv().await.is_some() {
+                tracing::info!("SIGHUP has no effect: certificates reload by themselves, and settings need a restart");
+            }
+        });
+    }
+}
+
 /// Runs the server, and restarts it when a full disk has space again.
 async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
     let settings = &loaded.settings;
@@ -116,6 +130,7 @@ async fn run(loaded: &Loaded, stdin: mpsc::Receiver<()>) -> ExitCode {
         report_error(settings, "can't install the signal handlers");
         return ExitCode::from(CANNOT_START);
     };
+    ignore_hangups();
     let mut signals = Signals { terminate, interrupt, stdin, first: None };
     tracing::info!(
         version = ringfence_version::VERSION,
