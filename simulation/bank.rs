@@ -38,6 +38,8 @@ impl Expected {
         match self.bug {
             Bug::CalledFounderFounds => Some("lone-founder"),
             Bug::ReplacedDiskVotes => Some("former-disk"),
+            Bug::LateHeartbeatDropped => Some("three-regions"),
+            Bug::LeaderNeverGivesWay => Some("lasting-cuts"),
             Bug::EachRestoreFounds => Some("restore-everywhere"),
             _ => None,
         }
@@ -153,6 +155,8 @@ pub const EXPECTED: &[Expected] = expected! {
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has contacted it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
+    LateHeartbeatDropped, Calm, true, ["scenario"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
+    LeaderNeverGivesWay, Calm, true, ["scenario"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
     ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
     EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";

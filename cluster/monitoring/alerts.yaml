@@ -54,6 +54,12 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "The state of {{ $labels.instance }} differs from the leader's, and writes may have been lost"}
 
+      - alert: RingfenceNothingCommits
+        expr: ringfence_alarm{kind="nothing_commits"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} applies none of its leader's entries"}
+
       - alert: RingfenceLogReverted
         expr: ringfence_alarm{kind="log_reverted"} == 1
         labels: {severity: critical}

@@ -103,6 +103,7 @@ tests:
       - {series: 'ringfence_alarm{job="ringfence", instance="a", kind="quarantined"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="differs"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="c", kind="log_reverted"}', values: "1x60"}
+      - {series: 'ringfence_alarm{job="ringfence", instance="g", kind="nothing_commits"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="d", kind="other_instance"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="e", kind="unsafe_founding"}', values: "1x60"}
       - {series: 'ringfence_alarm{job="ringfence", instance="b", kind="quarantined"}', values: "0x60"}
@@ -119,6 +120,11 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: ringfence, instance: b, kind: differs}
             exp_annotations: {summary: "The state of b differs from the leader's, and writes may have been lost"}
+      - eval_time: 10m
+        alertname: RingfenceNothingCommits
+        exp_alerts:
+          - exp_labels: {severity: critical, job: ringfence, instance: g, kind: nothing_commits}
+            exp_annotations: {summary: "g applies none of its leader's entries"}
       - eval_time: 10m
         alertname: RingfenceLogReverted
         exp_alerts:

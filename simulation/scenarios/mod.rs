@@ -19,9 +19,11 @@ use crate::{
 mod change_left_behind;
 mod dead_endpoints;
 mod former_disk;
+mod lasting_faults;
 mod leader_cut_off;
 mod lone_founder;
 mod quorum_of_both;
+mod regions;
 mod replication_goes_on;
 mod restore;
 mod restore_everywhere;
@@ -106,6 +108,30 @@ pub const ALL: &[Scenario] = &[
         plan: three_servers,
         script: |world| Box::pin(former_disk::script(world)),
     },
+    Scenario {
+        name: "three-regions",
+        about: "three members 70, 140 and 220 ms apart keep a lock through the loss of each region",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(regions::script(world)),
+    },
+    Scenario {
+        name: "five-in-regions",
+        about: "five members in those three regions do the same",
+        plan: || default_timeouts(5),
+        script: |world| Box::pin(regions::script(world)),
+    },
+    Scenario {
+        name: "lasting-cuts",
+        about: "a connected majority serves while random other links stay cut, and only members that serve are ready",
+        plan: || default_timeouts(5),
+        script: |world| Box::pin(lasting_faults::cuts(world)),
+    },
+    Scenario {
+        name: "large-messages-lost",
+        about: "heartbeats pass but entries don't: the leader gives way, and only members that serve are ready",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(lasting_faults::large_messages(world)),
+    },
 ];
 
 /// Finds a scenario by its name.
@@ -147,6 +173,10 @@ impl Scenario {
 
 fn three_servers() -> Plan {
     Plan { clients: 3, ..Plan::default() }
+}
+
+fn default_timeouts(servers: u8) -> Plan {
+    Plan { servers, election_timeout_ms_max: 500, ..three_servers() }
 }
 
 /// Records the final keyspace.

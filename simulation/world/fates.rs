@@ -85,6 +85,8 @@ pub(super) struct Net {
     /// Each server's delay in learning that a quorum has confirmed a linearizable read.
     pub(super) confirmations: BTreeMap<u64, Duration>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
+    /// The links that drop entries and snapshots, and pass all small messages.
+    pub(super) narrow: BTreeSet<(Machine, Machine)>,
     /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
     /// The number of messages that each kind of fault affected.
@@ -102,6 +104,7 @@ impl Net {
             applies: BTreeMap::new(),
             confirmations: BTreeMap::new(),
             cut: BTreeSet::new(),
+            narrow: BTreeSet::new(),
             disturbances: Vec::new(),
             troubled: BTreeMap::new(),
         }
@@ -116,7 +119,7 @@ impl Net {
         let slowest = links.map(|(_, late)| *late).max().unwrap_or_default();
         let sync = self.syncs.values().copied().max().unwrap_or_default();
         let apply = self.applies.values().copied().max().unwrap_or_default();
-        (slowest + late + sync + apply, odds.lose + odds.lose_answer + odds.hang > 0.0)
+        (slowest + late + sync + apply, odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty())
     }
 
     /// Draws a message's fate.
@@ -132,6 +135,8 @@ impl Net {
             if self.cut.contains(&(to, from)) {
                 return Fate::LoseAnswer;
             }
+        } else if self.narrow.contains(&(from, to)) {
+            return Fate::Hang;
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };
         // Duplicate only votes and appends. TCP creates no duplicates, so only Raft's own messages

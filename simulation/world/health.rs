@@ -39,6 +39,13 @@ impl World {
         self.recorder().health(Health { server: id, ..Health::default() });
     }
 
+    /// Returns true if the server was ready at its latest report.
+    #[must_use]
+    pub fn is_ready(&self, id: u64) -> bool {
+        self.recorder()
+            .read(|history| history.health.iter().rfind(|health| health.server == id).is_some_and(|it| it.is_ready))
+    }
+
     /// Returns true if the server is running, and its latest report included an alarm of this kind.
     #[must_use]
     pub fn has_alarm(&self, id: u64, kind: AlarmKind) -> bool {

@@ -38,6 +38,12 @@ impl World {
         before.unwrap_or_default() != late
     }
 
+    /// Drops the entries and snapshots from one server to another, as a wrong MTU does.
+    pub fn drop_large(&self, from: u64, to: u64) {
+        self.inner().net.narrow.insert((Machine::Server(from), Machine::Server(to)));
+        self.note_weather();
+    }
+
     /// Sets the duration of a server's syncs. Returns false if there is no such server.
     pub fn sync_time(&self, id: u64, time: Duration) -> bool {
         let Some(disk) = self.disk(id) else { return false };
@@ -96,6 +102,7 @@ impl World {
         for (from, to) in slow.into_keys() {
             self.slow_link(from, to, Duration::ZERO);
         }
+        self.inner().net.narrow.clear();
         self.inner().net.disturbances.clear();
         self.messages(MessageFaults::default());
     }

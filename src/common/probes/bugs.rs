@@ -229,6 +229,10 @@ bank! {
     CalledFounderFounds = "called-founder-founds",
     /// Members don't compare their state hashes.
     HashesNotCompared = "hashes-not-compared",
+    /// The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.
+    LateHeartbeatDropped = "late-heartbeat-dropped",
+    /// A leader that can't commit keeps sending heartbeats, so that no other is elected.
+    LeaderNeverGivesWay = "leader-never-gives-way",
     /// A member's former disk votes again, although another disk has replaced it.
     ReplacedDiskVotes = "replaced-disk-votes",
     /// Each restored member serves as a cluster of its own, without asking the other members.

@@ -23,6 +23,8 @@ pub enum AlarmKind {
     /// This member's state differs from the leader's, and neither state is shared by a majority.
     /// The member refuses linearizable reads, and keeps voting.
     Differs,
+    /// This member has a leader, but applies none of the leader's waiting entries.
+    NothingCommits,
     /// A follower has lost entries that it acknowledged to this leader.
     LogReverted,
     /// A member's address is used by another cluster of the same name.
@@ -34,14 +36,21 @@ pub enum AlarmKind {
 
 impl AlarmKind {
     /// All kinds.
-    pub const ALL: [Self; 5] =
-        [Self::Quarantined, Self::Differs, Self::LogReverted, Self::OtherInstance, Self::UnsafeFounding];
+    pub const ALL: [Self; 6] = [
+        Self::Quarantined,
+        Self::Differs,
+        Self::NothingCommits,
+        Self::LogReverted,
+        Self::OtherInstance,
+        Self::UnsafeFounding,
+    ];
 
     /// The name in statuses, logs and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Quarantined => "quarantined",
             Self::Differs => "differs",
+            Self::NothingCommits => "nothing_commits",
             Self::LogReverted => "log_reverted",
             Self::OtherInstance => "other_instance",
             Self::UnsafeFounding => "unsafe_founding",

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use ringfence_core::{Refusal, Reply};
+use ringfence_proto::v1::PeerLink;
 
 use crate::Alarm;
 
@@ -76,6 +77,10 @@ pub struct NodeStatus {
     pub removed: bool,
     /// The members to which this node's calls keep failing.
     pub unreached: Vec<u64>,
+    /// The last measurements of the links to the other members.
+    pub links: Vec<PeerLink>,
+    /// The moving average of the log's syncs, in microseconds; 0 if it is unknown.
+    pub sync_us: u64,
 }
 
 /// A proposed entry that was committed, and applied on this node.

@@ -71,6 +71,11 @@ impl Eligibility {
         self.inner.quorum.is_lost()
     }
 
+    /// Whether this node refuses entries for lack of space.
+    pub fn is_disk_full(&self) -> bool {
+        self.inner.free_space.is_full()
+    }
+
     /// Whether this node may stand for election.
     pub fn may_stand(&self) -> bool {
         !self.inner.free_space.is_full() && !self.inner.stall.is_unsteady()

@@ -6,6 +6,7 @@
 //! formats on disk and on the wire. `runtime` and `watch` provide openraft's async runtime, both in
 //! production and in simulation.
 
+mod abdication;
 mod admin;
 mod alarms;
 #[cfg(not(madsim))]
@@ -52,6 +53,7 @@ mod runtime;
 mod settings;
 mod snapshots;
 mod stall;
+mod standstill;
 mod state_machine;
 mod successor;
 pub mod types;

@@ -15,7 +15,8 @@
 //!   would do better. Requests keep waiting, because they may be about to commit.
 //!
 //! The node never steps down, which openraft doesn't support. When a majority answers again in the
-//! same term, the node resumes leading without an election.
+//! same term, the node resumes leading without an election. If the loss lasts, see
+//! [`super::abdication`].
 //!
 //! [CheckQuorum]: https://docs.rs/openraft/latest/openraft/docs/protocol/check_quorum/index.html
 
@@ -118,7 +119,7 @@ impl Quorum {
         match state {
             State::Answering => {}
             State::Silent => {
-                tracing::warn!("a majority follows this leader and doesn't answer it: their disks are slow")
+                tracing::warn!("a majority follows this leader, but its answers to heartbeats and entries are late")
             }
             State::Lost => {
                 tracing::warn!("no majority answers this leader any more: it refuses requests until one does");

@@ -7,8 +7,8 @@ use ringfence_listen::TlsFiles;
 
 use super::{StartError, engine::memory::MemoryDisk};
 
-/// The longest that a snapshot may take to reach a member.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
+/// The longest that a snapshot may take to reach a member. A transfer that stalls ends much sooner.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How long a cluster's only founder waits before founding, in case an existing cluster calls it. A
 /// leader retries an unreachable member at least every 100 ms, so this covers three attempts.
 const LISTENS_BEFORE_FOUNDING: Duration = Duration::from_millis(300);

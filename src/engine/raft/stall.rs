@@ -51,6 +51,7 @@ struct Inner {
     /// Counts the starts and the ends of batches, so the count is odd while a batch is being
     /// written.
     batches: AtomicU64,
+    sync_us: AtomicU64,
     /// A batch has been in progress for too long.
     stalled: AtomicBool,
     /// This disk is stalled, and the other members commit without it.
@@ -154,6 +155,18 @@ impl Stall {
     /// Records that the batch is on the disk, or has failed.
     pub fn ended(&self) {
         self.inner.batches.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Adds a sync's duration to the moving average.
+    #[cfg(not(madsim))]
+    pub fn synced(&self, took: Duration) {
+        let (average, took) = (self.sync_us(), u64::try_from(took.as_micros()).unwrap_or(0));
+        self.inner.sync_us.store(if average == 0 { took } else { (average * 3 + took) / 4 }, Ordering::Relaxed);
+    }
+
+    /// The moving average of the syncs, in microseconds; 0 before the first.
+    pub fn sync_us(&self) -> u64 {
+        self.inner.sync_us.load(Ordering::Relaxed)
     }
 
     /// Returns a guard. While the guard exists, raft counts as waiting for the disk.

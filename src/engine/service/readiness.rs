@@ -4,8 +4,8 @@
 //! A ready member has a leader, free disk space, and every entry that was committed before the
 //! member started. The member asks the leader once for the commit index, since its own disk doesn't
 //! say what was committed during its downtime. A rolling restart waits for readiness, so that a
-//! majority always has all entries. A member that lags later on stays ready: it still accepts
-//! writes, and its reads wait until they are fresh enough.
+//! majority always has all entries. A member that lags later on stays ready as long as it applies
+//! entries: it still accepts writes, and its reads wait until they are fresh enough.
 
 use std::{
     sync::{
@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt as _;
 use ringfence_consensus::{AlarmKind, Leadership, Membership, REMOVED};
 use ringfence_replica::{Replica, Stopping};
 use tokio::{
@@ -45,6 +46,12 @@ pub enum NotReady {
     /// The member's disk is full. It accepts no more entries, so it can't answer fresh reads.
     #[error("the disk is full: this member applies no writes until there is room, in bytes and in inodes")]
     DiskFull,
+    /// Raft waits for a write that hangs.
+    #[error("the disk stalls: this member applies no writes until it answers")]
+    DiskStalls,
+    /// The member applies none of its leader's entries. The field is the alarm's message.
+    #[error("{0}")]
+    NothingCommits(String),
     /// An election is under way, no majority is reachable, or this member hasn't been added yet.
     #[error("no leader is known")]
     NoLeader,
@@ -117,14 +124,17 @@ impl Readiness {
             return Err(NotReady::Waits(why));
         }
         let is_grave = |kind| matches!(kind, AlarmKind::Quarantined | AlarmKind::Differs);
-        if let Some(alarm) = status.alarms.into_iter().find(|alarm| is_grave(alarm.kind)) {
-            return Err(NotReady::Differs(alarm.message));
+        if let Some(alarm) = status.alarms.iter().find(|alarm| is_grave(alarm.kind)) {
+            return Err(NotReady::Differs(alarm.message.clone()));
         }
         if status.removed {
             return Err(NotReady::Removed);
         }
         if status.disk_full {
             return Err(NotReady::DiskFull);
+        }
+        if self.inner.node.held_up().now_or_never().is_some() {
+            return Err(NotReady::DiskStalls);
         }
         if status.leader.is_none() {
             return Err(NotReady::NoLeader);
@@ -135,7 +145,8 @@ impl Readiness {
                 committed => NotReady::CatchingUp { applied: self.inner.replica.applied(), committed },
             });
         }
-        Ok(())
+        let standstill = status.alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::NothingCommits);
+        standstill.map_or(Ok(()), |alarm| Err(NotReady::NothingCommits(alarm.message)))
     }
 
     /// Waits until the member is ready, and returns who leads at that point. Cancel safe.

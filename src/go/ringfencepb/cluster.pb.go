@@ -238,7 +238,15 @@ type MemberStatus struct {
 	// The same with TLS.
 	RedisTlsAddress string `protobuf:"bytes,42,opt,name=redis_tls_address,json=redisTlsAddress,proto3" json:"redis_tls_address,omitempty"`
 	// True if the member refuses writes and fresh reads because it has no contact with a majority.
-	CutOff        bool `protobuf:"varint,43,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	CutOff bool `protobuf:"varint,43,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`
+	// The member's last measurements of its links to the members that answer. Earlier versions send
+	// none, and aren't measured.
+	Links []*PeerLink `protobuf:"bytes,44,rep,name=links,proto3" json:"links,omitempty"`
+	// The duration of the log's recent syncs, as a moving average. 0 if it is unknown.
+	SyncUs uint64 `protobuf:"varint,45,opt,name=sync_us,json=syncUs,proto3" json:"sync_us,omitempty"`
+	// Why the member isn't ready, as its `/readyz` says. Empty if it is ready, or of an earlier
+	// version.
+	NotReady      string `protobuf:"bytes,46,opt,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -574,11 +582,95 @@ func (x *MemberStatus) GetCutOff() bool {
 	return false
 }
 
+func (x *MemberStatus) GetLinks() []*PeerLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *MemberStatus) GetSyncUs() uint64 {
+	if x != nil {
+		return x.SyncUs
+	}
+	return 0
+}
+
+func (x *MemberStatus) GetNotReady() string {
+	if x != nil {
+		return x.NotReady
+	}
+	return ""
+}
+
+// The link from one member to another. The member measures it every few seconds.
+type PeerLink struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The other member's node id.
+	To          uint64 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
+	RoundTripUs uint64 `protobuf:"varint,2,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
+	// True if messages of 10 KB keep failing while small ones pass, as with a wrong MTU.
+	DropsLarge    bool `protobuf:"varint,3,opt,name=drops_large,json=dropsLarge,proto3" json:"drops_large,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerLink) Reset() {
+	*x = PeerLink{}
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerLink) ProtoMessage() {}
+
+func (x *PeerLink) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerLink.ProtoReflect.Descriptor instead.
+func (*PeerLink) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PeerLink) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *PeerLink) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+func (x *PeerLink) GetDropsLarge() bool {
+	if x != nil {
+		return x.DropsLarge
+	}
+	return false
+}
+
 // A fault that endangers the cluster's single history.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "quarantined", "differs", "other_instance", "unsafe_founding" or "log_reverted"; later versions
-	// may add more. docs/monitoring.md explains them.
+	// "quarantined", "differs", "other_instance", "unsafe_founding", "log_reverted" or
+	// "nothing_commits"; later versions may add more. docs/monitoring.md explains them.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// Describes the fault and how to fix it.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
@@ -590,7 +682,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[3]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +694,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[3]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +707,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Alarm) GetKind() string {
@@ -653,7 +745,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[4]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +757,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[4]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +770,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -718,7 +810,7 @@ type ClusterMembersRequest struct {
 
 func (x *ClusterMembersRequest) Reset() {
 	*x = ClusterMembersRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +822,7 @@ func (x *ClusterMembersRequest) String() string {
 func (*ClusterMembersRequest) ProtoMessage() {}
 
 func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[5]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +835,7 @@ func (x *ClusterMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersRequest.ProtoReflect.Descriptor instead.
 func (*ClusterMembersRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClusterMembersRequest) GetConsistency() Consistency {
@@ -767,7 +859,7 @@ type ClusterMembersResponse struct {
 
 func (x *ClusterMembersResponse) Reset() {
 	*x = ClusterMembersResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -779,7 +871,7 @@ func (x *ClusterMembersResponse) String() string {
 func (*ClusterMembersResponse) ProtoMessage() {}
 
 func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[6]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -792,7 +884,7 @@ func (x *ClusterMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterMembersResponse.ProtoReflect.Descriptor instead.
 func (*ClusterMembersResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ClusterMembersResponse) GetHeader() *ResponseHeader {
@@ -835,7 +927,7 @@ type ClusterAddLearnerRequest struct {
 
 func (x *ClusterAddLearnerRequest) Reset() {
 	*x = ClusterAddLearnerRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +939,7 @@ func (x *ClusterAddLearnerRequest) String() string {
 func (*ClusterAddLearnerRequest) ProtoMessage() {}
 
 func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[7]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +952,7 @@ func (x *ClusterAddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterAddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*ClusterAddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{7}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ClusterAddLearnerRequest) GetNodeId() uint64 {
@@ -895,7 +987,7 @@ type ClusterPromoteRequest struct {
 
 func (x *ClusterPromoteRequest) Reset() {
 	*x = ClusterPromoteRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +999,7 @@ func (x *ClusterPromoteRequest) String() string {
 func (*ClusterPromoteRequest) ProtoMessage() {}
 
 func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[8]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1012,7 @@ func (x *ClusterPromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterPromoteRequest.ProtoReflect.Descriptor instead.
 func (*ClusterPromoteRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{8}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ClusterPromoteRequest) GetNodeId() uint64 {
@@ -949,7 +1041,7 @@ type ClusterRemoveRequest struct {
 
 func (x *ClusterRemoveRequest) Reset() {
 	*x = ClusterRemoveRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1053,7 @@ func (x *ClusterRemoveRequest) String() string {
 func (*ClusterRemoveRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[9]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1066,7 @@ func (x *ClusterRemoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{9}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ClusterRemoveRequest) GetNodeId() uint64 {
@@ -1001,7 +1093,7 @@ type ClusterTransferLeaderRequest struct {
 
 func (x *ClusterTransferLeaderRequest) Reset() {
 	*x = ClusterTransferLeaderRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1105,7 @@ func (x *ClusterTransferLeaderRequest) String() string {
 func (*ClusterTransferLeaderRequest) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[10]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1118,7 @@ func (x *ClusterTransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{10}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClusterTransferLeaderRequest) GetNodeId() uint64 {
@@ -1047,7 +1139,7 @@ type ClusterTransferLeaderResponse struct {
 
 func (x *ClusterTransferLeaderResponse) Reset() {
 	*x = ClusterTransferLeaderResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1151,7 @@ func (x *ClusterTransferLeaderResponse) String() string {
 func (*ClusterTransferLeaderResponse) ProtoMessage() {}
 
 func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[11]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1164,7 @@ func (x *ClusterTransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*ClusterTransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClusterTransferLeaderResponse) GetHeader() *ResponseHeader {
@@ -1097,7 +1189,7 @@ type ClusterBackupRequest struct {
 
 func (x *ClusterBackupRequest) Reset() {
 	*x = ClusterBackupRequest{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1201,7 @@ func (x *ClusterBackupRequest) String() string {
 func (*ClusterBackupRequest) ProtoMessage() {}
 
 func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[12]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1214,7 @@ func (x *ClusterBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupRequest.ProtoReflect.Descriptor instead.
 func (*ClusterBackupRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 type ClusterBackupResponse struct {
@@ -1146,7 +1238,7 @@ type ClusterBackupResponse struct {
 
 func (x *ClusterBackupResponse) Reset() {
 	*x = ClusterBackupResponse{}
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1250,7 @@ func (x *ClusterBackupResponse) String() string {
 func (*ClusterBackupResponse) ProtoMessage() {}
 
 func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_cluster_proto_msgTypes[13]
+	mi := &file_ringfence_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1263,7 @@ func (x *ClusterBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterBackupResponse.ProtoReflect.Descriptor instead.
 func (*ClusterBackupResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_ringfence_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ClusterBackupResponse) GetHeader() *ResponseHeader {
@@ -1228,7 +1320,7 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x124\n" +
 	"\amembers\x18\x04 \x03(\v2\x1a.ringfence.v1.MemberStatusR\amembers\x12\x16\n" +
-	"\x06rescue\x18\x05 \x01(\tR\x06rescue\"\xef\v\n" +
+	"\x06rescue\x18\x05 \x01(\tR\x06rescue\"\xd3\f\n" +
 	"\fMemberStatus\x12,\n" +
 	"\x06member\x18\x01 \x01(\v2\x14.ringfence.v1.MemberR\x06member\x12\x1c\n" +
 	"\treachable\x18\x02 \x01(\bR\treachable\x12\x14\n" +
@@ -1277,9 +1369,17 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"member_ids\x18( \x03(\x04R\tmemberIds\x12#\n" +
 	"\rredis_address\x18) \x01(\tR\fredisAddress\x12*\n" +
 	"\x11redis_tls_address\x18* \x01(\tR\x0fredisTlsAddress\x12\x17\n" +
-	"\acut_off\x18+ \x01(\bR\x06cutOffB\f\n" +
+	"\acut_off\x18+ \x01(\bR\x06cutOff\x12,\n" +
+	"\x05links\x18, \x03(\v2\x16.ringfence.v1.PeerLinkR\x05links\x12\x17\n" +
+	"\async_us\x18- \x01(\x04R\x06syncUs\x12\x1b\n" +
+	"\tnot_ready\x18. \x01(\tR\bnotReadyB\f\n" +
 	"\n" +
-	"_caught_up\"Y\n" +
+	"_caught_up\"_\n" +
+	"\bPeerLink\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\x04R\x02to\x12\"\n" +
+	"\rround_trip_us\x18\x02 \x01(\x04R\vroundTripUs\x12\x1f\n" +
+	"\vdrops_large\x18\x03 \x01(\bR\n" +
+	"dropsLarge\"Y\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\"\n" +
@@ -1342,56 +1442,58 @@ func file_ringfence_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_cluster_proto_rawDescData
 }
 
-var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_ringfence_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_ringfence_v1_cluster_proto_goTypes = []any{
 	(*ClusterStatusRequest)(nil),          // 0: ringfence.v1.ClusterStatusRequest
 	(*ClusterStatusResponse)(nil),         // 1: ringfence.v1.ClusterStatusResponse
 	(*MemberStatus)(nil),                  // 2: ringfence.v1.MemberStatus
-	(*Alarm)(nil),                         // 3: ringfence.v1.Alarm
-	(*Member)(nil),                        // 4: ringfence.v1.Member
-	(*ClusterMembersRequest)(nil),         // 5: ringfence.v1.ClusterMembersRequest
-	(*ClusterMembersResponse)(nil),        // 6: ringfence.v1.ClusterMembersResponse
-	(*ClusterAddLearnerRequest)(nil),      // 7: ringfence.v1.ClusterAddLearnerRequest
-	(*ClusterPromoteRequest)(nil),         // 8: ringfence.v1.ClusterPromoteRequest
-	(*ClusterRemoveRequest)(nil),          // 9: ringfence.v1.ClusterRemoveRequest
-	(*ClusterTransferLeaderRequest)(nil),  // 10: ringfence.v1.ClusterTransferLeaderRequest
-	(*ClusterTransferLeaderResponse)(nil), // 11: ringfence.v1.ClusterTransferLeaderResponse
-	(*ClusterBackupRequest)(nil),          // 12: ringfence.v1.ClusterBackupRequest
-	(*ClusterBackupResponse)(nil),         // 13: ringfence.v1.ClusterBackupResponse
-	(*ResponseHeader)(nil),                // 14: ringfence.v1.ResponseHeader
-	(Consistency)(0),                      // 15: ringfence.v1.Consistency
+	(*PeerLink)(nil),                      // 3: ringfence.v1.PeerLink
+	(*Alarm)(nil),                         // 4: ringfence.v1.Alarm
+	(*Member)(nil),                        // 5: ringfence.v1.Member
+	(*ClusterMembersRequest)(nil),         // 6: ringfence.v1.ClusterMembersRequest
+	(*ClusterMembersResponse)(nil),        // 7: ringfence.v1.ClusterMembersResponse
+	(*ClusterAddLearnerRequest)(nil),      // 8: ringfence.v1.ClusterAddLearnerRequest
+	(*ClusterPromoteRequest)(nil),         // 9: ringfence.v1.ClusterPromoteRequest
+	(*ClusterRemoveRequest)(nil),          // 10: ringfence.v1.ClusterRemoveRequest
+	(*ClusterTransferLeaderRequest)(nil),  // 11: ringfence.v1.ClusterTransferLeaderRequest
+	(*ClusterTransferLeaderResponse)(nil), // 12: ringfence.v1.ClusterTransferLeaderResponse
+	(*ClusterBackupRequest)(nil),          // 13: ringfence.v1.ClusterBackupRequest
+	(*ClusterBackupResponse)(nil),         // 14: ringfence.v1.ClusterBackupResponse
+	(*ResponseHeader)(nil),                // 15: ringfence.v1.ResponseHeader
+	(Consistency)(0),                      // 16: ringfence.v1.Consistency
 }
 var file_ringfence_v1_cluster_proto_depIdxs = []int32{
-	14, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
+	15, // 0: ringfence.v1.ClusterStatusResponse.header:type_name -> ringfence.v1.ResponseHeader
 	2,  // 1: ringfence.v1.ClusterStatusResponse.members:type_name -> ringfence.v1.MemberStatus
-	4,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
-	3,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
-	15, // 4: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
-	14, // 5: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
-	4,  // 6: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
-	14, // 7: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
-	14, // 8: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 9: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
-	5,  // 10: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
-	7,  // 11: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
-	8,  // 12: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
-	9,  // 13: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
-	10, // 14: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
-	12, // 15: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
-	12, // 16: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
-	1,  // 17: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
-	6,  // 18: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
-	6,  // 19: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
-	6,  // 20: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
-	6,  // 21: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
-	11, // 22: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
-	13, // 23: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
-	13, // 24: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	5,  // 2: ringfence.v1.MemberStatus.member:type_name -> ringfence.v1.Member
+	4,  // 3: ringfence.v1.MemberStatus.alarms:type_name -> ringfence.v1.Alarm
+	3,  // 4: ringfence.v1.MemberStatus.links:type_name -> ringfence.v1.PeerLink
+	16, // 5: ringfence.v1.ClusterMembersRequest.consistency:type_name -> ringfence.v1.Consistency
+	15, // 6: ringfence.v1.ClusterMembersResponse.header:type_name -> ringfence.v1.ResponseHeader
+	5,  // 7: ringfence.v1.ClusterMembersResponse.members:type_name -> ringfence.v1.Member
+	15, // 8: ringfence.v1.ClusterTransferLeaderResponse.header:type_name -> ringfence.v1.ResponseHeader
+	15, // 9: ringfence.v1.ClusterBackupResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 10: ringfence.v1.Cluster.Status:input_type -> ringfence.v1.ClusterStatusRequest
+	6,  // 11: ringfence.v1.Cluster.Members:input_type -> ringfence.v1.ClusterMembersRequest
+	8,  // 12: ringfence.v1.Cluster.AddLearner:input_type -> ringfence.v1.ClusterAddLearnerRequest
+	9,  // 13: ringfence.v1.Cluster.Promote:input_type -> ringfence.v1.ClusterPromoteRequest
+	10, // 14: ringfence.v1.Cluster.Remove:input_type -> ringfence.v1.ClusterRemoveRequest
+	11, // 15: ringfence.v1.Cluster.TransferLeader:input_type -> ringfence.v1.ClusterTransferLeaderRequest
+	13, // 16: ringfence.v1.Cluster.Backup:input_type -> ringfence.v1.ClusterBackupRequest
+	13, // 17: ringfence.v1.Cluster.StaleBackup:input_type -> ringfence.v1.ClusterBackupRequest
+	1,  // 18: ringfence.v1.Cluster.Status:output_type -> ringfence.v1.ClusterStatusResponse
+	7,  // 19: ringfence.v1.Cluster.Members:output_type -> ringfence.v1.ClusterMembersResponse
+	7,  // 20: ringfence.v1.Cluster.AddLearner:output_type -> ringfence.v1.ClusterMembersResponse
+	7,  // 21: ringfence.v1.Cluster.Promote:output_type -> ringfence.v1.ClusterMembersResponse
+	7,  // 22: ringfence.v1.Cluster.Remove:output_type -> ringfence.v1.ClusterMembersResponse
+	12, // 23: ringfence.v1.Cluster.TransferLeader:output_type -> ringfence.v1.ClusterTransferLeaderResponse
+	14, // 24: ringfence.v1.Cluster.Backup:output_type -> ringfence.v1.ClusterBackupResponse
+	14, // 25: ringfence.v1.Cluster.StaleBackup:output_type -> ringfence.v1.ClusterBackupResponse
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_cluster_proto_init() }
@@ -1407,7 +1509,7 @@ func file_ringfence_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_cluster_proto_rawDesc), len(file_ringfence_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

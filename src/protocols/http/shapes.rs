@@ -288,12 +288,25 @@ pub struct Figures {
     /// The ids of the members that this member keeps failing to reach.
     unreached: Vec<u64>,
     alarms: Vec<Alarm>,
+    links: Vec<PeerLink>,
+    /// Why the member isn't ready, as its `/readyz` says.
+    not_ready: Option<String>,
+}
+
+/// A member's last measurement of its link to another member.
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+struct PeerLink {
+    to: u64,
+    round_trip_us: u64,
+    /// Whether large messages keep failing while small ones pass.
+    drops_large: bool,
 }
 
 /// A fault that a member has found, and that an operator must look at.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 struct Alarm {
-    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`.
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted` or
+    /// `nothing_commits`.
     kind: String,
     /// Describes the fault and how to fix it.
     message: String,
@@ -355,6 +368,12 @@ impl From<&v1::MemberStatus> for Figures {
             caught_up: status.caught_up(),
             removed: status.removed,
             unreached: status.unreached.clone(),
+            links: status
+                .links
+                .iter()
+                .map(|&v1::PeerLink { to, round_trip_us, drops_large }| PeerLink { to, round_trip_us, drops_large })
+                .collect(),
+            not_ready: (!status.not_ready.is_empty()).then(|| status.not_ready.clone()),
             alarms: alarms
                 .map(|v1::Alarm { kind, message, since_wall_ms }| Alarm { kind, message, since_wall_ms })
                 .collect(),

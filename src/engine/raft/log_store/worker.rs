@@ -147,6 +147,7 @@ impl Worker {
         if syncs {
             let time = begun.elapsed();
             ringfence_metrics::LOG_SYNC.took(time);
+            self.stall.synced(time);
             batch.last.into_iter().for_each(|last| ringfence_metrics::SYNCED.add(last, time));
         }
         self.stall.ended();

@@ -1,5 +1,5 @@
-//! The leader's side of the replication stream. Requests are pipelined, and each outstanding
-//! response has a deadline.
+//! The leader's side of the replication stream. Requests are pipelined, and the oldest unanswered
+//! one has a deadline, which grows with its size and starts anew with each answer.
 //!
 //! This module enforces the deadlines itself, because a stream has no timeout: writes to a dead
 //! connection stall instead of failing.
@@ -19,6 +19,7 @@ use futures::{Stream, StreamExt, stream::BoxStream};
 use openraft::raft::AppendEntriesRequest;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
+use prost::Message as _;
 use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 use tokio::{sync::oneshot, time::Sleep};
 use tonic::{Request, Status, transport::Channel};
@@ -27,6 +28,7 @@ use super::{
     commit_notice::with_commit_notices,
     confirmations::{Confirmations, Stamp},
     convert,
+    traffic::{Traffic, transfer_time},
 };
 use crate::{log_store::NEXT_ENTRY_PURGED, runtime::Runtime, types::TypeConfig};
 
@@ -63,6 +65,7 @@ pub async fn open<S>(
     requests: S,
     reply_timeout: Duration,
     confirmations: Confirmations,
+    traffic: Traffic,
 ) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send, Status>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
@@ -72,8 +75,11 @@ where
     let purged = Arc::new(AtomicBool::new(false));
     let requests = UntilPurged { requests, purged: purged.clone() };
     let messages = with_commit_notices(requests).map(move |request| {
-        sent.add(stamps.stamp(&request.vote));
-        convert::append_request_to(&request, Some(sender))
+        let message = convert::append_request_to(&request, Some(sender));
+        let bytes = message.encoded_len();
+        traffic.sends(bytes);
+        sent.add(stamps.stamp(&request.vote), bytes);
+        message
     });
     let (requests_guard, given_up) = oneshot::channel();
     let messages = until(given_up, messages);
@@ -155,23 +161,38 @@ pub fn in_order<T: Send + 'static>(
     Box::pin(passed)
 }
 
-/// The send times and stamps of unanswered requests.
+/// The unanswered requests, the oldest first.
 #[derive(Clone, Default)]
 struct InFlight {
-    since: Arc<Mutex<VecDeque<(Instant, Stamp)>>>,
+    requests: Arc<Mutex<VecDeque<Unanswered>>>,
+}
+
+struct Unanswered {
+    /// When the request was sent, or the one before it was answered.
+    since: Instant,
+    bytes: usize,
+    stamp: Stamp,
 }
 
 impl InFlight {
-    fn add(&self, stamp: Stamp) {
-        self.since.lock().push_back((Instant::now(), stamp));
+    fn add(&self, stamp: Stamp, bytes: usize) {
+        self.requests.lock().push_back(Unanswered { since: Instant::now(), bytes, stamp });
     }
 
     fn settle(&self) -> Option<Stamp> {
-        self.since.lock().pop_front().map(|(_, stamp)| stamp)
+        let mut requests = self.requests.lock();
+        let answered = requests.pop_front()?;
+        if let Some(next) = requests.front_mut() {
+            next.since = Instant::now();
+        }
+        Some(answered.stamp)
     }
 
-    fn oldest(&self) -> Option<Instant> {
-        self.since.lock().front().map(|(since, _)| *since)
+    fn is_overdue(&self, timeout: Duration) -> bool {
+        self.requests
+            .lock()
+            .front()
+            .is_some_and(|oldest| oldest.since.elapsed() >= timeout + transfer_time(oldest.bytes))
     }
 }
 
@@ -211,8 +232,7 @@ impl Answers {
                     Some(Err(status)) => Some(Err(status)),
                 },
                 () = &mut self.deadline_timer => {
-                    let late = self.in_flight.oldest().is_some_and(|since| since.elapsed() >= self.reply_timeout);
-                    if late {
+                    if self.in_flight.is_overdue(self.reply_timeout) {
                         return Some(Err(Status::deadline_exceeded("a response on the replication stream timed out")));
                     }
                     self.deadline_timer = deadline_timer(self.reply_timeout);

@@ -33,7 +33,9 @@ use super::{
     SNAPSHOT_CHUNK_BYTES, append,
     confirmations::Confirmations,
     convert,
+    heartbeats::Heartbeats,
     pool::{Lane, Pool},
+    traffic::transfer_time,
     trouble::reason,
 };
 use crate::{
@@ -41,7 +43,7 @@ use crate::{
     codec,
     participation::{Participation, Stage},
     replaced::records::DiskRecords,
-    runtime::Runtime,
+    runtime::{Runtime, without_outer_timeout},
     snapshots::{SnapshotFile, Snapshots},
     types::{Addresses, TypeConfig, Vote},
 };
@@ -56,6 +58,8 @@ const BACKOFF_MAX: Duration = Duration::from_millis(400);
 /// the time that the receiver needs to sync and install the snapshot after receiving the last
 /// chunk.
 const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
+/// The chunks that may still be on their way when the transport has taken the last one.
+const SNAPSHOT_CHUNKS_BUFFERED: usize = 6;
 
 /// How long the alarm stays raised after a follower has lost entries. This is long enough for an
 /// alert to reach an operator.
@@ -72,7 +76,7 @@ pub struct Network {
     pub participation: Participation,
     /// Says which disks were replaced.
     pub disks: DiskRecords,
-    /// The timeout for each response on the replication stream.
+    /// The timeout for the answer to a small request.
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
@@ -89,11 +93,19 @@ pub struct Link {
     /// The number of entries that the member has acknowledged to this client. A client is used for
     /// at most one Raft term.
     acknowledged: AtomicU64,
+    heartbeats: Heartbeats,
 }
 
 impl Network {
     fn link(&self, target: u64, node: &Addresses, lane: Lane) -> Link {
-        Link { network: self.clone(), target, address: node.peer.clone(), lane, acknowledged: AtomicU64::new(0) }
+        Link {
+            network: self.clone(),
+            target,
+            address: node.peer.clone(),
+            lane,
+            acknowledged: AtomicU64::new(0),
+            heartbeats: Heartbeats::default(),
+        }
     }
 
     /// Sends a snapshot that readmits a member with an empty disk. `start` identifies the member's
@@ -149,15 +161,15 @@ impl Link {
         Some(self.network.pool.sender(self.target))
     }
 
-    /// Fails if this member is quarantined. This check keeps a quarantined leader from replicating
-    /// entries if it couldn't hand leadership over.
-    async fn expect_not_quarantined(&self) -> Result<(), Status> {
-        if self.network.participation.stage() != Stage::Quarantined {
+    /// Fails if this member is muted or quarantined. This check keeps a quarantined leader from
+    /// replicating entries if it couldn't hand leadership over.
+    async fn expect_may_send(&self) -> Result<(), Status> {
+        if self.network.participation.stage() != Stage::Quarantined && !self.network.pool.traffic().is_muted() {
             return Ok(());
         }
         // Pause, or openraft would retry at once.
-        Runtime::sleep(BACKOFF_MAX).await;
-        Err(Status::unavailable("this member is quarantined"))
+        Runtime::sleep(BACKOFF_MIN).await;
+        Err(Status::unavailable("this member is quarantined, or gives up leading"))
     }
 
     /// Raises an alarm if the member's answer shows that it lacks an entry that it acknowledged
@@ -193,25 +205,19 @@ impl Link {
         limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
     }
 
-    /// Reports an attempt's result to the retry limiter, which decides when the next attempt is
-    /// allowed.
     fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
-        let (pool, now) = (&self.network.pool, Instant::now());
-        match &result {
-            Ok(_) => {
-                pool.limiter().reached(&self.address);
-                if pool.troubles().over(&self.address) {
-                    tracing::info!(member = self.target, address = self.address, "the member is reachable again");
-                }
-            }
-            Err(status) => {
-                pool.limiter().failed(&self.address, status, now);
-                if let Some(why) = pool.troubles().failed(&self.address, status, now) {
-                    tracing::warn!(member = self.target, address = self.address, why, "a member can't be reached");
-                }
-            }
-        }
-        result.map_err(|status| rpc_error(&status))
+        self.network.pool.record_attempt(self.target, &self.address, result).map_err(|status| rpc_error(&status))
+    }
+
+    /// Awaits an answer beyond openraft's deadline, which is the shortest election timeout. A
+    /// distant member's vote takes longer than that, and still counts.
+    async fn await_late<T>(
+        &self,
+        option: &RPCOption,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
+    ) -> Result<T, RPCError<TypeConfig>> {
+        let timeout = option.soft_ttl() + self.network.reply_timeout * 2;
+        self.record_attempt(without_outer_timeout(within(timeout, call)).await)
     }
 
     async fn ask_vote(
@@ -235,8 +241,7 @@ impl Link {
             disks: self.network.disks.all(),
         };
         let mut client = self.client(Lane::Urgent)?;
-        let answer =
-            self.record_attempt(within(option.soft_ttl(), ask!("vote", self.target, client.vote(request))).await)?;
+        let answer = self.await_late(&option, ask!("vote", self.target, client.vote(request))).await?;
         let disks = &self.network.disks;
         if !answer.missed_disks.is_empty() {
             disks.merge(&answer.missed_disks);
@@ -258,7 +263,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
+        self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
         // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
         let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
@@ -267,16 +272,24 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let request = convert::append_request_to(&rpc, self.sender());
         let client = self.network.pool.call_client(&self.address, self.lane);
         let mut client = client.map_err(|status| rpc_error(&status))?;
-        let answer =
-            self.record_attempt(within(option.soft_ttl(), ask!("append", self.target, client.append(request))).await)?;
-        let answer = convert::append_response_from(&answer).map_err(|error| network_error(&error))?;
+        let (pool, confirmations) = (self.network.pool.clone(), self.network.confirmations.clone());
+        let (target, address, timeout) =
+            (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
+        let call = Box::pin(async move {
+            let answer = within(timeout, ask!("append", target, client.append(request))).await;
+            let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?);
+            let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
+            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                confirmations.record(target, stamp);
+            }
+            Ok(answer)
+        });
+        let answer = self.heartbeats.send(rpc.prev_log_id, option.soft_ttl(), call).await;
+        let answer = answer.map_err(|status| rpc_error(&status))?;
         // A heartbeat refers to an entry that the member has acknowledged, so a conflict means that
         // the member has lost that entry.
         if answer == AppendEntriesResponse::Conflict {
             self.report_reversion();
-        }
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            self.network.confirmations.record(self.target, stamp);
         }
         Ok(answer)
     }
@@ -296,13 +309,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            self.expect_not_quarantined().await.map_err(|status| rpc_error(&status))?;
+            self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
             self.wait_for_retry().await?;
             let participation = self.network.participation.clone();
             let input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
             let (sender, confirmations) = (self.network.pool.sender(self.target), self.network.confirmations.clone());
-            let opened = append::open(transport, sender, input, self.network.reply_timeout, confirmations).await;
+            let (timeout, traffic) = (self.network.reply_timeout, self.network.pool.traffic().clone());
+            let opened = append::open(transport, sender, input, timeout, confirmations, traffic).await;
             let replies = self.record_attempt(opened)?;
             let link: &'s Self = self;
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
@@ -340,7 +354,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        self.expect_not_quarantined().await.map_err(|status| streaming_error(&status))?;
+        self.expect_may_send().await.map_err(|status| streaming_error(&status))?;
         let client = self.network.pool.client(&self.address, Lane::Bulk).map_err(|status| streaming_error(&status))?;
         let snapshots = self.network.snapshots.clone();
         let header = pb::SnapshotStart {
@@ -374,9 +388,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
             to: *rpc.to_node_id(),
         };
         let mut client = self.client(Lane::Urgent)?;
-        let answer = self.record_attempt(
-            within(option.soft_ttl(), ask!("transfer", self.target, client.transfer_leader(request))).await,
-        )?;
+        let answer = self.await_late(&option, ask!("transfer", self.target, client.transfer_leader(request))).await?;
         convert::transfer_response_from(answer).map_err(|error| network_error(&error))
     }
 
@@ -421,11 +433,12 @@ async fn while_progressing<T>(
     transfer: impl Future<Output = Result<T, Status>> + Send,
 ) -> Result<T, Status> {
     let mut transfer = std::pin::pin!(transfer);
+    let stall = SNAPSHOT_STALL + transfer_time(SNAPSHOT_CHUNKS_BUFFERED * SNAPSHOT_CHUNK_BYTES);
     loop {
         tokio::select! {
             biased;
             ended = &mut transfer => return ended,
-            moving = Runtime::timeout(SNAPSHOT_STALL, moved.notified()) => {
+            moving = Runtime::timeout(stall, moved.notified()) => {
                 moving.map_err(|_| Status::deadline_exceeded("the snapshot's transfer has stalled"))?;
             }
         }

@@ -145,6 +145,7 @@ impl LeaderWatch {
                 continue;
             };
             failures = 0;
+            self.heard.note_last_index(leader, status.last_log_index);
             let Configuration { own, voters, .. } = self.configuration();
             let is_in_minority = status.cut_off && !has_majorities(&[own, leader].into(), &voters);
             self.report(is_in_minority.then_some(Isolation::InMinorityWith(leader)));

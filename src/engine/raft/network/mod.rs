@@ -3,11 +3,13 @@
 //!
 //! - [`client`] sends openraft's messages to a member.
 //! - [`append`] pipelines the replication stream.
+//! - [`heartbeats`] counts answers that take longer than a heartbeat's interval.
+//! - [`traffic`] gives large requests their time, and silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`commit_notice`] decides when to tell a follower about a new commit index.
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
-//! - [`pool`] keeps the connections, and [`listen`] opens the port.
+//! - [`pool`] keeps the connections, `survey` measures them, and [`listen`] opens the port.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
 //! - `link` implements links.
 //! - [`dead_leader`] detects a dead leader.
@@ -41,6 +43,7 @@ pub mod convert;
 pub mod dead_leader;
 pub mod foreign_history;
 pub mod forward;
+pub mod heartbeats;
 pub mod leader_contact;
 pub mod leader_watch;
 #[cfg(not(madsim))]
@@ -50,6 +53,9 @@ pub mod peers;
 pub mod pool;
 pub mod retry_limiter;
 pub mod service;
+#[cfg(not(madsim))]
+pub mod survey;
+pub mod traffic;
 pub mod trouble;
 
 /// Maximum size of a peer message, in bytes. The largest message is a batch of entries. The batch

@@ -1,5 +1,5 @@
 //! Facts about other members that raft's configuration lacks: which members founded the cluster,
-//! and which are unreachable.
+//! which are unreachable, and how far the others are.
 
 use std::{
     collections::BTreeMap,
@@ -9,6 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 use ringfence_consensus::Member;
+use ringfence_proto::v1::PeerLink;
 
 /// A member counts as unreached once calls have failed for this long. One failure isn't enough: the
 /// member may have restarted, which breaks the old connection.
@@ -26,6 +27,7 @@ struct Inner {
     /// For each failing member, the times of the first and the last failed call since its last
     /// answer.
     failing: Mutex<BTreeMap<u64, (Instant, Instant)>>,
+    links: Mutex<Vec<PeerLink>>,
 }
 
 impl Peers {
@@ -38,6 +40,17 @@ impl Peers {
     /// The initial members from the settings.
     pub fn founders(&self) -> &[Member] {
         self.inner.founders.get().map_or(&[], Vec::as_slice)
+    }
+
+    /// Replaces the measurements of the links.
+    #[cfg(not(madsim))]
+    pub fn set_links(&self, links: Vec<PeerLink>) {
+        *self.inner.links.lock() = links;
+    }
+
+    /// The last measurements of the links to the members that answered.
+    pub fn links(&self) -> Vec<PeerLink> {
+        self.inner.links.lock().clone()
     }
 
     /// Records whether a member answered a request for its status.

@@ -1,12 +1,18 @@
 //! Connections to other members, opened on first use and then kept.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 #[cfg(not(madsim))]
 use ringfence_link::{Kind, Port};
 use ringfence_proto::peer::{Sender, peer_client::PeerClient};
+#[cfg(not(madsim))]
+use ringfence_tls::lookup;
 use tonic::{
     Status,
     transport::{Channel, Endpoint},
@@ -14,20 +20,24 @@ use tonic::{
 
 #[cfg(not(madsim))]
 use super::link;
-use super::{MESSAGE_BYTES_MAX, append::Transport, retry_limiter::RetryLimiter, trouble::Troubles};
+use super::{MESSAGE_BYTES_MAX, append::Transport, retry_limiter::RetryLimiter, traffic::Traffic, trouble::Troubles};
 use crate::{identity::InstanceId, replaced::records::DiskRecords, runtime::Runtime};
 
 /// The timeout for opening a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for opening a TLS connection, which needs two more round trips and signatures.
 #[cfg(not(madsim))]
-const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// The timeout for probing a port. It can be short, because a live machine refuses a connection to
-/// a closed port at once.
-const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
+const TLS_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The timeout for probing a port. A live machine refuses a connection to a closed port within one
+/// round trip.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The keepalive interval of a connection in use.
 #[cfg(not(madsim))]
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
+/// The timeout for a keepalive beside a snapshot. The keepalive may wait behind a whole window of
+/// data, which takes 17 s at 2 Mbit/s.
+#[cfg(not(madsim))]
+const BULK_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The client for frequent calls.
 #[cfg(not(madsim))]
@@ -49,6 +59,9 @@ pub enum Lane {
     Bulk,
     /// Carries forwarded requests and status calls.
     Forward,
+    /// Carries large pings, which block their connection if the network drops them.
+    #[cfg(not(madsim))]
+    Survey,
 }
 
 /// All connections of this node. Clones share one pool.
@@ -57,6 +70,7 @@ pub struct Pool {
     inner: Arc<Inner>,
     instance: InstanceId,
     disks: Option<DiskRecords>,
+    traffic: Traffic,
 }
 
 struct Inner {
@@ -82,7 +96,7 @@ impl Pool {
             #[cfg(not(madsim))]
             tls: None,
         };
-        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
+        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None, traffic: Traffic::default() }
     }
 
     /// Like [`Pool::new`], but all connections use TLS.
@@ -90,7 +104,7 @@ impl Pool {
     pub fn with_tls(cluster: u64, node: u64, pause: Duration, connector: ringfence_tls::Connector) -> Self {
         let (reached, limiter, troubles) = (Mutex::default(), RetryLimiter::new(pause), Troubles::default());
         let inner = Inner { cluster, node, reached, limiter, troubles, tls: Some(connector) };
-        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None }
+        Self { inner: Arc::new(inner), instance: InstanceId::default(), disks: None, traffic: Traffic::default() }
     }
 
     /// Returns a pool that sends the ids of the instance and the disks with every message.
@@ -104,9 +118,29 @@ impl Pool {
         &self.inner.limiter
     }
 
-    /// Returns the tracker that decides when to log that a member is unreachable.
-    pub fn troubles(&self) -> &Troubles {
-        &self.inner.troubles
+    /// Reports an attempt's result to the retry limiter, and logs a lasting failure and its end.
+    ///
+    /// # Errors
+    /// Passes `result` on.
+    pub fn record_attempt<T>(&self, member: u64, address: &str, result: Result<T, Status>) -> Result<T, Status> {
+        let Inner { limiter, troubles, .. } = &*self.inner;
+        if let Err(status) = &result {
+            limiter.failed(address, status, Instant::now());
+            if let Some(why) = troubles.failed(address, status, Instant::now()) {
+                tracing::warn!(member, address, why, "a member can't be reached");
+            }
+        } else {
+            limiter.reached(address);
+            if troubles.over(address) {
+                tracing::info!(member, address, "the member is reachable again");
+            }
+        }
+        result
+    }
+
+    /// Returns the state of this member's requests as a leader.
+    pub fn traffic(&self) -> &Traffic {
+        &self.traffic
     }
 
     /// Builds the header that names the sender and the receiver of a message.
@@ -125,21 +159,16 @@ impl Pool {
 
     /// Whether the port is certainly closed: its machine refuses the connection.
     pub async fn is_closed(&self, address: &str) -> bool {
-        // A TCP connection shows whether the port is open, so skip the TLS handshake.
         #[cfg(not(madsim))]
-        if self.inner.tls.is_some() {
-            let probed = Runtime::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await;
-            return matches!(probed, Ok(Err(error)) if is_refused(&error));
-        }
-        let Ok(endpoint) = Endpoint::from_shared(format!("http://{address}")) else { return false };
+        let probe = lookup::connect(address);
         #[cfg(madsim)]
-        if !ringfence_probes::messages::reaches("knock", address) {
-            return false;
-        }
-        match Runtime::timeout(PROBE_TIMEOUT, endpoint.connect()).await {
-            Ok(Err(error)) => is_refused(&error),
-            Ok(Ok(_)) | Err(_) => false,
-        }
+        let probe = match endpoint(address) {
+            Ok(endpoint) if ringfence_probes::messages::reaches("knock", address) => {
+                async move { endpoint.connect().await }
+            }
+            _ => return false,
+        };
+        matches!(Runtime::timeout(PROBE_TIMEOUT, probe).await, Ok(Err(error)) if is_refused(&error))
     }
 
     /// Returns a gRPC client for this address. It connects at the first request.
@@ -164,7 +193,7 @@ impl Pool {
         if let Some(call_client) = reached.get(&key) {
             return Ok(call_client.clone());
         }
-        let call_client = PeerClient::new(self.connect(address)?)
+        let call_client = PeerClient::new(self.connect(address, lane)?)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         #[cfg(not(madsim))]
@@ -203,25 +232,29 @@ impl Pool {
         if self.inner.tls.is_some() { TLS_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT }
     }
 
-    fn connect(&self, address: &str) -> Result<Channel, Status> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))
-            .map_err(|error| Status::unavailable(format!("{address} is not an address: {error}")))?
-            .tcp_nodelay(true);
-        #[cfg(madsim)]
-        let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
-        #[cfg(not(madsim))]
-        let endpoint = endpoint
+    #[cfg(not(madsim))]
+    fn connect(&self, address: &str, lane: Lane) -> Result<Channel, Status> {
+        let endpoint = endpoint(address)?
             .connect_timeout(self.connect_timeout())
             .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
+            .keep_alive_timeout(if lane == Lane::Bulk { BULK_KEEP_ALIVE_TIMEOUT } else { KEEP_ALIVE })
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(8 << 20);
-        #[cfg(not(madsim))]
-        if let Some(connector) = &self.inner.tls {
-            return Ok(endpoint.connect_with_connector_lazy(connector.clone()));
-        }
-        Ok(endpoint.connect_lazy())
+        Ok(match &self.inner.tls {
+            Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
+            None => endpoint.connect_with_connector_lazy(lookup::plain_connector(CONNECT_TIMEOUT)),
+        })
     }
+
+    #[cfg(madsim)]
+    fn connect(&self, address: &str, _lane: Lane) -> Result<Channel, Status> {
+        Ok(endpoint(address)?.connect_timeout(CONNECT_TIMEOUT).connect_lazy())
+    }
+}
+
+fn endpoint(address: &str) -> Result<Endpoint, Status> {
+    Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|error| Status::unavailable(format!("{address} is not an address: {error}")))
 }
 
 /// Whether the request certainly never left this node, because the other member's port is closed.

@@ -315,6 +315,11 @@ impl pb::peer_server::Peer for PeerService {
         Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start, disk, backup }))
     }
 
+    async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {
+        self.admission.check_names(request.into_inner().sender.as_ref())?;
+        Ok(Response::new(pb::PingResponse {}))
+    }
+
     async fn share_disks(
         &self,
         request: Request<pb::ShareDisksRequest>,

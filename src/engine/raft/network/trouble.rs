@@ -87,7 +87,8 @@ fn of_system(error: &io::Error) -> String {
     match error.kind() {
         ConnectionRefused => "nobody listens there (connection refused)".to_owned(),
         HostUnreachable | NetworkUnreachable => format!("there is no route to that host ({error})"),
-        TimedOut => "no connection in time: the host is down, or packets to it are dropped".to_owned(),
+        TimedOut => "no connection in time: the host is down, packets to it are dropped, or the name's lookup is slow"
+            .to_owned(),
         UnexpectedEof => {
             "it closes the connection without an answer: it is stopping, or is not a member's peer port".to_owned()
         }

@@ -162,6 +162,8 @@ impl Membership for Node {
             alarms,
             removed: self.inner.heard.usable(leader).1 == Some(Isolation::Removed),
             unreached,
+            links: self.inner.peers.links(),
+            sync_us: self.inner.stall.sync_us(),
         }
     }
 

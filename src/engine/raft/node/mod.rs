@@ -15,6 +15,7 @@ use ringfence_replica::{Replica, Stopping, blocking};
 
 use super::{
     BootstrapError, NodeSettings, StartError,
+    abdication::Abdication,
     admin::{Administrator, check_member},
     alarms::Alarms,
     comparison::{Checkpoints, Comparison},
@@ -120,6 +121,12 @@ impl Inner {
         Runtime::spawn(self.quorum.clone().watch(raft(), self.pool.clone(), settings.silence_max(), stopping()));
         let (pool, heard, peers) = (self.pool.clone(), self.heard.clone(), self.peers.clone());
         Runtime::spawn(LeaderWatch { raft: raft(), pool, heard, peers, silence }.run(stopping()));
+        let (pool, quorum) = (self.pool.clone(), self.quorum.clone());
+        Runtime::spawn(Abdication { raft: raft(), pool, quorum, timeout: silence }.run(stopping()));
+        let alarms = self.founding_check.alarms.clone();
+        Runtime::spawn(crate::standstill::watch(self.eligibility.clone(), self.heard.clone(), alarms, stopping()));
+        #[cfg(not(madsim))]
+        Runtime::spawn(crate::network::survey::run(raft(), self.pool.clone(), self.peers.clone(), stopping()));
         let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
         Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
         let (founding_check, comparison, heard) =

@@ -12,7 +12,12 @@ const JUST_STARTED_MS: u64 = 5000;
 /// Finds the problems between members. `leader` is the leader that the answering member knows.
 pub fn find(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
     let alarms = statuses.iter().flat_map(|status| status.alarms.iter().map(|it| alarm(id_of(status), it)));
-    leadership(leader, statuses).into_iter().chain(alarms).chain(links(statuses)).collect()
+    leadership(leader, statuses)
+        .into_iter()
+        .chain(alarms)
+        .chain(links(statuses))
+        .chain(statuses.iter().flat_map(large_messages))
+        .collect()
 }
 
 fn leadership(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
@@ -49,6 +54,7 @@ fn alarm(id: u64, alarm: &Alarm) -> Trouble {
     let (severity, what) = match alarms::kind(alarm) {
         Some(AlarmKind::Quarantined) => (Severity::Critical, format!("Node {id} is quarantined")),
         Some(AlarmKind::Differs) => (Severity::Critical, format!("The state of node {id} differs from the leader's")),
+        Some(AlarmKind::NothingCommits) => (Severity::Critical, format!("Node {id} commits nothing")),
         Some(AlarmKind::LogReverted) => (Severity::Critical, format!("Node {id} saw a member's log go back")),
         Some(AlarmKind::OtherInstance) => {
             (Severity::Warning, format!("Node {id} met another cluster of the same name"))
@@ -74,5 +80,14 @@ fn links(statuses: &[MemberStatus]) -> impl Iterator<Item = Trouble> {
             );
             Trouble::new(Some(id_of(from)), Kind::Link, Severity::Warning, what, &advice)
         })
+    })
+}
+
+fn large_messages(from: &MemberStatus) -> impl Iterator<Item = Trouble> {
+    from.links.iter().filter(|link| link.drops_large).map(move |link| {
+        let what = format!("Large messages from node {} don't reach node {}", id_of(from), link.to);
+        let advice = "Small ones do, so the MTU is probably too high for a tunnel between them. Lower it, or let \
+                      ICMP pass. Until then, large writes can fail and cause elections.";
+        Trouble::new(Some(id_of(from)), Kind::Link, Severity::Warning, what, advice)
     })
 }

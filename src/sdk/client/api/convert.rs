@@ -172,6 +172,10 @@ pub(crate) fn cluster_status(answer: v1::ClusterStatusResponse) -> ClusterStatus
     }
 }
 
+fn peer_link(v1::PeerLink { to, round_trip_us, drops_large }: v1::PeerLink) -> PeerLink {
+    PeerLink { to, round_trip: Duration::from_micros(round_trip_us), drops_large }
+}
+
 fn alarm(v1::Alarm { kind, message, since_wall_ms }: v1::Alarm) -> Alarm {
     Alarm { kind, message, since_wall_ms }
 }
@@ -217,6 +221,9 @@ fn member_status(status: v1::MemberStatus) -> MemberStatus {
         alarms: status.alarms.into_iter().map(alarm).collect(),
         removed: status.removed,
         unreached: status.unreached,
+        links: status.links.into_iter().map(peer_link).collect(),
+        sync_time: some(status.sync_us).map(Duration::from_micros),
+        not_ready: Some(status.not_ready).filter(|why| !why.is_empty()),
     }
 }
 

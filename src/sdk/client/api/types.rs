@@ -451,14 +451,32 @@ pub struct MemberStatus {
     pub removed: bool,
     /// The node ids of the peers that this member keeps failing to reach.
     pub unreached: Vec<u64>,
+    /// The member's last measurements of its links to the peers that answer.
+    pub links: Vec<PeerLink>,
+    /// The moving average of the log's syncs, if it is known.
+    pub sync_time: Option<Duration>,
+    /// Why the member isn't ready. `None` if it is ready, or of version 0.3.0 or earlier.
+    pub not_ready: Option<String>,
 }
 
-/// A fault that may cause the members' states to diverge.
+/// The link from one member to another.
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct PeerLink {
+    /// The other member's node id.
+    pub to: u64,
+    /// The time for a small message and its answer.
+    pub round_trip: Duration,
+    /// Whether large messages keep failing while small ones pass, as with a wrong MTU.
+    pub drops_large: bool,
+}
+
+/// A fault that an operator must look at.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct Alarm {
-    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding` or `log_reverted`. Later
-    /// servers may add more.
+    /// `quarantined`, `differs`, `other_instance`, `unsafe_founding`, `log_reverted` or
+    /// `nothing_commits`. Later servers may add more.
     pub kind: String,
     /// Describes the fault and how to fix it.
     pub message: String,

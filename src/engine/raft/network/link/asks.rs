@@ -62,6 +62,11 @@ impl CallLink {
         Self { inner: Arc::new(Inner { port, tried: Mutex::default() }) }
     }
 
+    /// Tries to connect ahead of the next call.
+    pub async fn open(&self) {
+        let _ = self.opened().await;
+    }
+
     /// Returns the open link or dials a new one. Concurrent callers share one attempt.
     async fn opened(&self) -> Dialled {
         let dialling = {

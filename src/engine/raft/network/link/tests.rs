@@ -48,6 +48,18 @@ async fn a_replication_link_delivers_all_requests_and_closes_cleanly() {
 }
 
 #[tokio::test]
+async fn a_replication_link_stays_open_until_its_last_answer() {
+    let (leader, follower) = duplex(1024);
+    let mut follower = member(follower);
+    let mut answers = Box::pin(log::carry(leader, futures::stream::iter([request(1)])));
+    assert!(answers.next().now_or_never().is_none());
+    assert_eq!(follower.next().await.unwrap().unwrap(), request(1));
+    assert!(follower.next().now_or_never().is_none(), "the leader closed its side");
+    follower.send(answered(pb::link_answer::Answer::Response(pb::AppendResponse::default()))).await.unwrap();
+    assert_eq!(answers.count().await, 1);
+}
+
+#[tokio::test]
 async fn a_replication_link_delivers_its_final_status_unchanged() {
     use pb::link_answer::Answer;
     let (leader, follower) = duplex(1024);
