@@ -1,5 +1,5 @@
-//! `ringfence cluster`, with the subcommands `status`, `members`, `add`, `promote`, `remove` and
-//! `transfer-leader`.
+//! `ringfence cluster`, with the subcommands `status`, `health`, `members`, `add`, `promote`,
+//! `remove` and `transfer-leader`.
 
 use std::time::UNIX_EPOCH;
 
@@ -24,6 +24,7 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
             context.output.either(|| status_object(&status), || status_lines(&status))?;
             return Ok(exit::DONE);
         }
+        ClusterCommand::Health => return crate::cluster_health::run(context).await,
         ClusterCommand::TransferLeader { id } => {
             let leader = cluster.transfer_leader(id).await?;
             context.output.either(|| Object::new().field("leader", leader), || format!("node {leader} leads"))?;

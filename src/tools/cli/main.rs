@@ -31,6 +31,7 @@ mod become_command;
 mod bench;
 mod claim_request;
 mod cluster;
+mod cluster_health;
 mod cluster_status;
 mod context;
 mod descendants;

@@ -1,7 +1,7 @@
 //! A member that can't serve requests reports this to clients of each protocol, to health probes,
 //! and to operators.
 
-use ringfence_cluster::{Builder, Cluster};
+use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{
     RangeRequest, WatchCreateRequest, WatchRequest, kv_client::KvClient, watch_client::WatchClient,
     watch_request::RequestUnion,
@@ -13,86 +13,11 @@ use ringfence_harness::{
     raw::refusal,
     wait::{until, within},
 };
-use serde_json::Value;
-use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
+
+use super::firewall::{Rule, behind_firewalls, problem, readyz_says};
 
 /// The largest `disk_reserve_bytes` that the server accepts.
 const RESERVE_BYTES_MAX: u64 = 1 << 40;
-
-/// A proxy in front of a member's peer port. Once the firewall is closed, it forwards nothing in
-/// either direction.
-struct Firewall(watch::Sender<bool>);
-
-impl Firewall {
-    /// Returns the firewall and the address at which it listens.
-    async fn before(target: String) -> (Self, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, (closes, closed)) = (listener.local_addr().unwrap().to_string(), watch::channel(false));
-        tokio::spawn(async move {
-            while let Ok((caller, _)) = listener.accept().await {
-                tokio::spawn(Self::relay(caller, target.clone(), closed.clone()));
-            }
-        });
-        (Self(closes), address)
-    }
-
-    async fn relay(mut caller: TcpStream, target: String, mut closed: watch::Receiver<bool>) {
-        let Ok(mut member) = TcpStream::connect(target).await else { return };
-        let _ = (caller.set_nodelay(true), member.set_nodelay(true));
-        tokio::select! {
-            biased;
-            _ = closed.wait_for(|closed| *closed) => {}
-            _ = tokio::io::copy_bidirectional(&mut caller, &mut member) => return,
-        }
-        let _ = closed.wait_for(|closed| !*closed).await;
-    }
-}
-
-/// Starts three members. Returns the cluster, and the members' firewalls in the order of the member
-/// ids.
-async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) {
-    let cluster = TestCluster::prepare(builder.http());
-    let (mut firewalls, mut members) = (Vec::new(), cluster.node(1).settings().members.clone());
-    for member in &mut members {
-        let (firewall, address) = Firewall::before(member.peer_address.clone()).await;
-        member.peer_address = address;
-        firewalls.push(firewall);
-    }
-    for member in &members {
-        let mut settings = cluster.node(member.id).settings().clone();
-        (settings.peer_address, settings.members) = (member.peer_address.clone(), members.clone());
-        settings.save(cluster.node(member.id).config()).unwrap();
-        cluster.node(member.id).spawn().unwrap();
-    }
-    cluster.wait_ready().await.unwrap();
-    cluster.level().await;
-    (cluster, firewalls)
-}
-
-/// Waits until a member's `/readyz` response contains `words`.
-async fn readyz_says(cluster: &TestCluster, id: u64, words: &str) {
-    until(words, async || match http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await {
-        Ok(answer) if answer.body.contains(words) && (answer.code == 200) == (words == "ok\n") => Ok(()),
-        other => Err(other),
-    })
-    .await;
-}
-
-/// Waits until a member's overview has a problem of this kind. Returns the problem and the
-/// overview.
-async fn problem(cluster: &TestCluster, id: u64, kind: &str) -> (Value, Value) {
-    until(kind, async || {
-        let answer = http::ask(cluster.node(id).client_address(), "GET", "/v1/overview").await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let overview: Value = serde_json::from_str(&answer.body).map_err(|_| answer.body.clone())?;
-        let found = overview["problems"].as_array().into_iter().flatten().find(|it| it["kind"] == kind).cloned();
-        found.map(|found| (found, overview)).ok_or(answer.body)
-    })
-    .await
-}
 
 fn needing_a_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
@@ -111,7 +36,7 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     let mut watch = WatchClient::new(raw.channel.clone()).watch(requests).await.unwrap().into_inner();
     assert!(within("the watch", watch.message()).await.unwrap().unwrap().created);
 
-    firewalls[follower as usize - 1].0.send_replace(true);
+    firewalls[follower as usize - 1].set(Rule::Closed);
     assert_eq!(within("the watch's end", watch.message()).await.unwrap_err().message(), "etcdserver: no leader");
     let mut etcd = KvClient::new(raw.channel.clone());
     let stale = || RangeRequest { key: "k".into(), serializable: true, ..Default::default() };
@@ -127,7 +52,7 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     assert!(title.as_str().unwrap().ends_with(&format!("can't reach node {follower}")), "{title}");
     assert_eq!(cluster.raw(leader).get("k").await.unwrap().as_deref(), Some("v"));
 
-    firewalls[follower as usize - 1].0.send_replace(false);
+    firewalls[follower as usize - 1].set(Rule::Open);
     readyz_says(&cluster, follower, "ok\n").await;
     until("the follower to serve again", async || raw.put("k", "again").await).await;
 }
@@ -136,7 +61,7 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
 async fn a_leader_that_its_followers_cannot_call_hands_over() {
     let (cluster, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
     let leader = cluster.leader().await;
-    firewalls[leader as usize - 1].0.send_replace(true);
+    firewalls[leader as usize - 1].set(Rule::Closed);
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         until("a write through a follower", async || cluster.raw(id).put("k", "v").await).await;
     }

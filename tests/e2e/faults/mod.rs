@@ -3,8 +3,10 @@
 pub mod abuse;
 mod cut_off;
 mod failing_disk;
+mod firewall;
 mod late_requests;
 mod lost_disks;
+mod networks;
 mod overloaded;
 mod rolled_back;
 mod small_volumes;

@@ -30,6 +30,7 @@ pub const FILES: &[(&str, &[u8])] = files![
     "main.js",
     "pages/apart.js",
     "pages/cluster-actions.js",
+    "pages/cluster-links.js",
     "pages/cluster.js",
     "pages/events.js",
     "pages/key-actions.js",

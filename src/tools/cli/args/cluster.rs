@@ -15,6 +15,15 @@ Examples:
 
 This command also works without a leader. The exit code is 0 if at least one member answers.")]
     Status,
+    /// Check that the cluster serves, and show the members' disks and links.
+    #[command(after_help = "\
+Examples:
+  ringfence cluster health
+  ringfence cluster health >/dev/null && ./deploy
+
+The check opens and closes a session. The exit code is 0 only if that commits and a fresh read
+works, even if a minority of the members has problems. It is 69 if the cluster doesn't serve.")]
+    Health,
     /// List the members.
     #[command(after_help = "\
 Examples:

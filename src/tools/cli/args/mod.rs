@@ -168,7 +168,7 @@ pub enum Command {
     /// Sessions, the clients' leases: list, show, close.
     #[command(subcommand)]
     Session(session::SessionCommand),
-    /// The members of the cluster: status, members, add, promote, remove, transfer-leader.
+    /// The members of the cluster: status, health, members, add, promote, remove, transfer-leader.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Whether roles are enforced: on, off, status.

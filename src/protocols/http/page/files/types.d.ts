@@ -74,6 +74,9 @@ type Member = {
   reachable: boolean;
   leader?: number | null;
   waits_for?: string | null;
+  not_ready?: string | null;
+  unreached?: number[];
+  links?: { to: number; round_trip_us: number; drops_large: boolean }[];
   removed?: boolean;
   alarms?: { kind: string; message: string; since_wall_ms: number }[];
   disk_full?: boolean;

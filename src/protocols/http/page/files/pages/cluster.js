@@ -13,6 +13,7 @@ import { table } from "../ui/table.js";
 import { beside, heading, moment, section } from "../ui/text.js";
 import { loadTimeline, measureLane, rangeTabs } from "../ui/timeline.js";
 import { explainAdding, makeLeader } from "./cluster-actions.js";
+import { linkPicture } from "./cluster-links.js";
 
 /** @typedef {Member & Partial<MemberHealth>} Row */
 
@@ -40,6 +41,7 @@ export function view(timeline, place, overview) {
     problemList(problems.filter(({ lock }) => !lock)),
     members(overview, Number(place.params.node)),
     html`<section class="load">${lanes.map((lane) => chart(lane.name, timeline, [lane], { parts: 2 }))}</section>`,
+    linkPicture(overview),
     section(
       "Leaders",
       `${counted(changes, "change")} in ${age(timeline.leaders.at(-1)?.wall_ms ?? timeline.started_wall_ms)}`,
