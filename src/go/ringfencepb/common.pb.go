@@ -65,7 +65,7 @@
 // | TOKEN_STALE | FAILED_PRECONDITION | The claim no longer exists. Stop the work that it protected. |
 // | NOT_OWNER | FAILED_PRECONDITION | The claim belongs to another session, or still waits. Don't act as its owner. |
 // | CLAIM_LOST | ABORTED | The waiting claim was released, or its session ended. Claim again if you still need the lock. |
-// | WAIT_TIMEOUT | DEADLINE_EXCEEDED | The claim wasn't granted within wait_ms, and is withdrawn. Claim again with a longer wait. |
+// | WAIT_TIMEOUT | DEADLINE_EXCEEDED | The claim wasn't granted within wait_ms, and is withdrawn unless another call may need it. Claim again with a longer wait. |
 // Members and backups:
 // | INVALID_ADDRESS | INVALID_ARGUMENT | An address isn't host:port, is unreachable for other machines, or belongs to another server. |
 // | MEMBER_EXISTS | ALREADY_EXISTS | A member has this id. Use an id that the cluster has never had. |

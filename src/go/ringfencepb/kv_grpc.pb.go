@@ -50,10 +50,10 @@ type KvClient interface {
 	// Errors: as Put, and INVALID_RANGE.
 	Delete(ctx context.Context, in *DeleteRequest, opts ...grpc.CallOption) (*DeleteResponse, error)
 	// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
-	// Errors: as Put; DUPLICATE_KEY if two operations that could both run write the same key.
+	// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
 	Txn(ctx context.Context, in *TxnRequest, opts ...grpc.CallOption) (*TxnResponse, error)
-	// Discards the versions that were already replaced at `revision`. Reads and watches below that
-	// revision fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
+	// Discards the versions that were already replaced at `revision`. Reads below that revision, and
+	// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
 	Compact(ctx context.Context, in *CompactRequest, opts ...grpc.CallOption) (*CompactResponse, error)
 	// Moves the cluster forward to a revision without changing keys, and compacts all history up to
 	// it. An import calls it, so that new revisions and tokens are greater than those of the former
@@ -193,10 +193,10 @@ type KvServer interface {
 	// Errors: as Put, and INVALID_RANGE.
 	Delete(context.Context, *DeleteRequest) (*DeleteResponse, error)
 	// Evaluates comparisons, then runs one of two lists of operations atomically, in one revision.
-	// Errors: as Put; DUPLICATE_KEY if two operations that could both run write the same key.
+	// Errors: as Put; DUPLICATE_KEY if two operations that could both run write one key, unless both delete.
 	Txn(context.Context, *TxnRequest) (*TxnResponse, error)
-	// Discards the versions that were already replaced at `revision`. Reads and watches below that
-	// revision fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
+	// Discards the versions that were already replaced at `revision`. Reads below that revision, and
+	// watches from it or below, fail afterwards. Errors: REVISION_COMPACTED, REVISION_FUTURE.
 	Compact(context.Context, *CompactRequest) (*CompactResponse, error)
 	// Moves the cluster forward to a revision without changing keys, and compacts all history up to
 	// it. An import calls it, so that new revisions and tokens are greater than those of the former

@@ -22,7 +22,7 @@ const (
 
 type SessionOpenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long the session lives without a renewal: 500 to 86400000 milliseconds.
+	// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
 	TtlMs uint64 `protobuf:"varint,1,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// Describes the client for operators, such as its host, program and process. At most 256 bytes.
 	Owner string `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
@@ -364,7 +364,7 @@ func (x *SessionRenewResponse) GetRenewals() []*SessionRenewal {
 type SessionRenewal struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	SessionId uint64                 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
-	// False if the session has expired, was closed, or never existed. It won't come back.
+	// False if the session has expired, was closed, or never existed. Its keys and claims are gone.
 	Alive bool `protobuf:"varint,2,opt,name=alive,proto3" json:"alive,omitempty"`
 	// The session's TTL, 0 if it isn't alive.
 	TtlMs         uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
