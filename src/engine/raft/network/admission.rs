@@ -56,8 +56,18 @@ impl Admission {
                 self.node, sender.node
             )));
         }
-        self.learn_disks(sender.to_disk.as_slice());
+        if !self.may_be_foreign(sender) {
+            self.learn_disks(sender.to_disk.as_slice());
+        } else if sender.to_disk.is_some_and(|record| self.disks.would_replace_own(&record)) {
+            return Err(Status::failed_precondition("the sender knows another disk of this member"));
+        }
         Ok(())
+    }
+
+    /// Whether the sender doesn't know its instance yet, although this member does. Its records of
+    /// disks may then be those of another cluster, and must not quarantine a member of this one.
+    pub fn may_be_foreign(&self, sender: &pb::Sender) -> bool {
+        sender.instance == 0 && self.instance.get() != 0
     }
 
     /// Merges another member's records, and quarantines this member if its disk was replaced. A

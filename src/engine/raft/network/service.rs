@@ -327,6 +327,9 @@ impl pb::peer_server::Peer for PeerService {
         let pb::ShareDisksRequest { sender, disks } = request.into_inner();
         self.check(sender.as_ref())?;
         self.participation.expect_takes_part(sender.as_ref())?;
+        if sender.is_some_and(|sender| self.admission.may_be_foreign(&sender)) {
+            return Err(Status::failed_precondition("the sender doesn't know its cluster's instance yet"));
+        }
         self.admission.learn_disks(&disks);
         self.admission.disks.store().await.map_err(unavailable)?;
         Ok(Response::new(pb::ShareDisksResponse { disks: self.admission.disks.all() }))

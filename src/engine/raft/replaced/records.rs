@@ -138,8 +138,12 @@ impl DiskRecords {
 
     /// Whether another disk has replaced this member's.
     pub fn is_own_replaced(&self) -> bool {
-        let end = || self.inner.log.end().max(self.covered());
-        self.of(self.inner.node).is_some_and(|record| replaces(&record, self.inner.disk, end))
+        self.of(self.inner.node).is_some_and(|record| self.would_replace_own(&record))
+    }
+
+    /// Whether this record names a disk that has replaced this member's.
+    pub fn would_replace_own(&self, record: &DiskRecord) -> bool {
+        replaces(record, self.inner.disk, || self.inner.log.end().max(self.covered()))
     }
 
     /// The last entry of the newest snapshot.

@@ -4,9 +4,16 @@ use std::fs;
 
 use ringfence_consensus::{Admin, AlarmKind, Consensus as _, Membership as _};
 use ringfence_core::Command;
+use ringfence_proto::{
+    peer::{Sender, ShareDisksRequest, StatusRequest},
+    storage::{DiskRecord, LogId},
+};
 
 use super::harness::*;
-use crate::NodeSettings;
+use crate::{
+    NodeSettings,
+    network::pool::{Lane, Pool},
+};
 
 async fn join(plan: &Plan, id: u64) -> Running {
     start(NodeSettings { joins: true, ..plan.settings(id) }).await.unwrap()
@@ -53,4 +60,21 @@ async fn a_wrongly_founded_cluster_and_the_original_refuse_each_other() {
     assert_eq!((value(&second[0], "first"), value(&first[0], "second")), (None, None));
     assert!(value(&first[0], "acknowledged").is_some());
     stop_all(first.into_iter().chain(second)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_sender_that_proves_its_instance_can_declare_a_disk_replaced() {
+    let plan = Plan::new(1, Disks::memory(1));
+    let nodes = lone_founder(&plan, 7).await;
+    let pool = Pool::new(CLUSTER, 2, PATIENCE);
+    let mut client = pool.client(&plan.member(1).peer_address, Lane::Forward).unwrap();
+    let record = DiskRecord { node: 1, disk: 1, since: Some(LogId { term: 100, node: 2, index: 100 }) };
+    let status =
+        |instance| StatusRequest { sender: Some(Sender { instance, to_disk: Some(record), ..pool.sender(1) }) };
+    assert!(client.status(status(0)).await.is_err());
+    assert!(client.share_disks(ShareDisksRequest { sender: Some(pool.sender(1)), disks: vec![record] }).await.is_err());
+    assert_eq!(alarms(&nodes[0]), []);
+    client.status(status(7)).await.unwrap();
+    assert_eq!(alarms(&nodes[0]), [AlarmKind::Quarantined]);
+    stop_all(nodes).await;
 }
