@@ -91,16 +91,29 @@ impl Abdication {
         (server.state == ServerState::Leader).then_some((server.vote.leader_id.term, committed))
     }
 
+    /// Returns a sum that grows while any member catches up with this index.
+    fn matched_up_to(&self, goal: Option<u64>) -> u64 {
+        let data = self.raft.data_metrics();
+        let data = data.borrow_watched();
+        data.replication.iter().flatten().filter_map(|(_, matched)| matched.map(|id| id.index).min(goal)).sum()
+    }
+
     async fn await_failure(&self) -> (Cause, Progress) {
         let pause = self.timeout / CHECKS;
         let (mut before, mut lost, mut stuck, mut transfer) = (None, 0, 0, Duration::ZERO);
+        let (mut goal, mut matched_max) = (None, 0);
         loop {
             Runtime::sleep(pause).await;
             let Some(now @ (_, committed)) = self.progress() else { continue };
             let has_moved = before.replace(now) != Some(now);
-            let is_idle = self.raft.data_metrics().borrow_watched().last_log.map(|id| id.index) <= committed;
+            let last = self.raft.data_metrics().borrow_watched().last_log.map(|id| id.index);
+            if has_moved || last <= committed {
+                (goal, matched_max) = (last, 0);
+            }
+            let matched = self.matched_up_to(goal);
             lost = if has_moved || !self.quorum.is_lost() { 0 } else { lost + 1 };
-            stuck = if has_moved || is_idle { 0 } else { stuck + 1 };
+            stuck = if has_moved || last <= committed || matched > matched_max { 0 } else { stuck + 1 };
+            matched_max = matched_max.max(matched);
             let longest = self.pool.traffic().take_longest();
             transfer = if stuck == 0 { longest } else { transfer.max(longest) };
             if lost > CHECKS {

@@ -35,6 +35,7 @@ use super::{
     convert,
     heartbeats::Heartbeats,
     pool::{Lane, Pool},
+    search::{Follower, Search},
     traffic::transfer_time,
     trouble::reason,
 };
@@ -94,6 +95,7 @@ pub struct Link {
     /// at most one Raft term.
     acknowledged: AtomicU64,
     heartbeats: Heartbeats,
+    search: Search,
 }
 
 impl Network {
@@ -105,6 +107,7 @@ impl Network {
             lane,
             acknowledged: AtomicU64::new(0),
             heartbeats: Heartbeats::default(),
+            search: Search::Begins,
         }
     }
 
@@ -220,6 +223,16 @@ impl Link {
         self.record_attempt(without_outer_timeout(within(timeout, call)).await)
     }
 
+    async fn probe(
+        &mut self,
+        probe: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        let Network { pool, reply_timeout, .. } = &self.network;
+        let follower = Follower { pool, id: self.target, address: &self.address, timeout: *reply_timeout };
+        let answer = self.search.probe(&follower, probe).await;
+        answer.inspect(|answer| self.note_answer(answer)).map_err(|status| rpc_error(&status))
+    }
+
     async fn ask_vote(
         &self,
         rpc: VoteRequest<TypeConfig>,
@@ -312,7 +325,14 @@ impl RaftNetworkV2<TypeConfig> for Link {
             self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
             self.wait_for_retry().await?;
             let participation = self.network.participation.clone();
-            let input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
+            let mut input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
+            if self.search != Search::Ended {
+                let answer = match input.next().await {
+                    Some(probe) => Some(self.probe(&probe).await),
+                    None => None,
+                };
+                return Ok(futures::stream::iter(answer).boxed());
+            }
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
             let (sender, confirmations) = (self.network.pool.sender(self.target), self.network.confirmations.clone());
             let (timeout, traffic) = (self.network.reply_timeout, self.network.pool.traffic().clone());

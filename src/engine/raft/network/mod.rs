@@ -2,6 +2,7 @@
 //! framing, and all others use gRPC.
 //!
 //! - [`client`] sends openraft's messages to a member.
+//! - [`search`] finds the end of a follower's log.
 //! - [`append`] pipelines the replication stream.
 //! - [`heartbeats`] counts answers that take longer than a heartbeat's interval.
 //! - [`traffic`] gives large requests their time, and silences a leader that gives up.
@@ -52,6 +53,7 @@ pub mod listen;
 pub mod peers;
 pub mod pool;
 pub mod retry_limiter;
+pub mod search;
 pub mod service;
 #[cfg(not(madsim))]
 pub mod survey;

@@ -14,10 +14,14 @@ use openraft::{
     raft::{AppendEntriesRequest, VoteRequest},
 };
 
-use super::harness::{CLUSTER, Disks, Plan, network, stop_all};
+use super::harness::{CLUSTER, Disks, PATIENCE, Plan, network, stop_all};
 use crate::{
-    network::{append::Transport, pool::Pool},
-    types::{Addresses, LeaderId, TypeConfig, Vote},
+    network::{
+        append::Transport,
+        pool::Pool,
+        search::{Follower, Search},
+    },
+    types::{Addresses, LeaderId, LogEntry, LogId, Payload, TypeConfig, Vote},
 };
 
 /// A port that accepts connections, counts them and closes them.
@@ -77,7 +81,7 @@ async fn an_unreachable_member_is_not_contacted_during_the_pause() {
     }
     // The pause covers all connections to the member: the replication stream waits too.
     let mut log = network.new_client(2, &member).await;
-    let requests = futures::stream::pending::<AppendEntriesRequest<TypeConfig>>();
+    let requests = futures::stream::iter([heartbeat()]);
     let opening = log.stream_append(requests, option());
     let mut opening = std::pin::pin!(opening);
     assert!(futures::poll!(&mut opening).is_pending());
@@ -111,4 +115,22 @@ async fn replication_uses_a_link_if_the_member_supports_links() {
     let transport = pool.log_transport(&plan.member(1).peer_address).await.unwrap();
     assert!(matches!(transport, Transport::Link(_)));
     stop_all(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_probes_beyond_a_followers_known_committed_entry_need_a_call() {
+    let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Duration::ZERO));
+    let follower = Follower { pool: &pool, id: 2, address: &port.address.to_string(), timeout: PATIENCE };
+    let entry = |index| LogId { leader_id: LeaderId { term: 1, node_id: 3 }, index };
+    let probe = |index| AppendEntriesRequest {
+        vote: Vote::new_committed(2, 1),
+        prev_log_id: Some(entry(index - 1)),
+        entries: vec![LogEntry { log_id: entry(index), payload: Payload::Blank }],
+        leader_commit: Some(entry(100)),
+    };
+    let mut search = Search::Above(Some(entry(100)));
+    assert_eq!(search.probe(&follower, &probe(100)).await.unwrap().unwrap(), Some(entry(100)));
+    assert_eq!(port.connections().await, 0);
+    assert!(search.probe(&follower, &probe(101)).await.is_err());
+    assert!(search.probe(&follower, &probe(50)).await.is_err(), "the follower may have another disk by now");
 }
