@@ -64,8 +64,9 @@ fn problems(member: &MemberStatus, status: &ClusterStatus) -> Vec<String> {
 }
 
 fn is_ready(member: &MemberStatus) -> bool {
-    // Members of earlier versions don't fill in `not_ready`.
-    member.not_ready.is_none() && member.leader.is_some() && member.caught_up
+    // Members of earlier versions neither fill in `not_ready` nor pass it on.
+    let stands_still = member.alarms.iter().any(|alarm| alarm.kind == "nothing_commits");
+    member.not_ready.is_none() && !stands_still && member.leader.is_some() && member.caught_up
 }
 
 /// The committed entries that a member hasn't applied.
@@ -109,7 +110,10 @@ fn lines(serves: bool, status: &ClusterStatus, problems: &[String]) -> String {
             link => link.map(|link| time(link.round_trip) + if link.drops_large { ", drops large" } else { "" }),
         };
         let ready = if is_ready(from) { "yes" } else { "no" };
-        let figures = [from.sync_time.map(time), lag(from, status).map(|lag| lag.to_string())];
+        let figures = [
+            if from.disk_stalled { Some("stalls".to_owned()) } else { from.sync_time.map(time) },
+            lag(from, status).map(|lag| lag.to_string()),
+        ];
         let cells = figures.into_iter().chain(status.members.iter().map(link));
         [from.member.id.to_string(), ready.to_owned()]
             .into_iter()
