@@ -79,7 +79,7 @@ OTHERS: dict[str, Callable[[Members], None]] = {
     "contention": contention,
     "rate": rate,
 }
-USUAL = [*LIBRARIES, "examples", "demo", "roles"]
+USUAL = [*LIBRARIES, "examples", "demo", "roles", "readers"]
 
 
 def attempt(name: str, work: Callable[[], object], place: Path = HOME) -> str:

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use futures::future::join_all;
+use futures::{FutureExt as _, future::join_all};
 use ringfence_harness::{TestCluster, wait::until};
 
 use super::{
@@ -20,6 +20,23 @@ async fn take_read_locks(redis: &mut Redis, readers: usize) {
         redis.call('setex', KEYS[1] .. '/' .. reader, 300, 1) end return redis.call('expire', KEYS[1], 300)";
     let lines: [_; 100] = std::array::from_fn(|lock| format!("EVAL \"{script}\" 1 {} {readers}", lock + 1));
     assert_eq!(redis.all(lines.each_ref().map(String::as_str)).await, [":1"; 100]);
+}
+
+#[tokio::test]
+async fn thousands_of_keys_are_renewed_while_other_members_keep_changing_them() {
+    let (cluster, is_done) = (TestCluster::of(cluster(3)).await, Cell::new(false));
+    let mut holder = Redis::open(&cluster, cluster.follower().await).await;
+    take_read_locks(&mut holder, 30).await;
+    let visit = async |node| {
+        let mut redis = Redis::open(&cluster, node).await;
+        while !is_done.get() {
+            let reply = redis.ask(&format!("HINCRBY {node} visitor 1")).await;
+            assert!(reply.starts_with(':') || reply.starts_with("-TRYAGAIN"), "{reply}");
+        }
+    };
+    let (renewed, _) = tokio::join!(holder.ask(RENEW).inspect(|_| is_done.set(true)), join_all([1, 2, 3].map(visit)));
+    assert_eq!(renewed, ":100");
+    assert!(holder.number("TTL 100/30").await > 300);
 }
 
 #[tokio::test]
