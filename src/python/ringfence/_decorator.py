@@ -2,6 +2,7 @@
 
 import inspect
 from collections.abc import Callable
+from inspect import Parameter
 from typing import Any, Generic, TypeVar
 
 from ._base import BaseClaims, listed
@@ -40,7 +41,7 @@ def _check(function: object, is_async: bool) -> None:
         raise TypeError(f"this function needs a lock of {client}")
 
 
-def _parameters(function: Callable[..., object]) -> dict[str, inspect.Parameter]:
+def _parameters(function: Callable[..., object]) -> dict[str, Parameter]:
     try:
         return dict(inspect.signature(function).parameters)
     except (ValueError, NameError):
@@ -50,18 +51,23 @@ def _parameters(function: Callable[..., object]) -> dict[str, inspect.Parameter]
 def _adapted(namer: Callable[..., Any], function: Callable[..., object]) -> Callable[..., object]:
     """Gives a name's function the parameters that it asks for, however the caller passed them."""
     wanted, offered = _parameters(namer), _parameters(function)
-    are_named = all(
-        one.kind in (one.POSITIONAL_OR_KEYWORD, one.KEYWORD_ONLY) for one in wanted.values()
-    )
-    if not (inspect.isfunction(namer) and are_named and offered):
+    kinds = {one.kind for one in wanted.values()}
+    is_positional = kinds & {Parameter.POSITIONAL_ONLY, Parameter.VAR_POSITIONAL}
+    if is_positional or not (inspect.isfunction(namer) and offered):
         return namer
-    signature = inspect.signature(function)
+    signature, takes_all = inspect.signature(function), Parameter.VAR_KEYWORD in kinds
+    named = {key for key, one in wanted.items() if one.kind != one.VAR_KEYWORD}
+    required = {key for key in named if wanted[key].default is Parameter.empty}
 
     def name(*arguments: object, **keywords: object) -> object:
         call = signature.bind(*arguments, **keywords)
-        if not wanted.keys() <= offered.keys():
+        known = offered.keys() | keywords.keys()
+        if required - known or (named and named.isdisjoint(known)):
+            if takes_all:
+                return namer(*arguments, **keywords)
             return namer(*call.args, **call.kwargs)
         call.apply_defaults()
-        return namer(**{key: call.arguments[key] for key in wanted})
+        values = call.arguments | keywords
+        return namer(**{key: one for key, one in values.items() if takes_all or key in named})
 
     return name

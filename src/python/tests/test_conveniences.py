@@ -75,6 +75,16 @@ def test_a_task_that_waits_for_its_own_lock_is_warned(cluster, name, caplog):
     asyncio.run(main())
 
 
+def test_the_function_for_a_name_may_have_defaults_and_take_other_keywords(client, name):
+    def ship(request, order, **options):
+        return client.holders(f"{name}/7")
+
+    assert client.lock(lambda order, prefix=name: f"{prefix}/{order}")(ship)("request", 7)
+    assert client.lock(lambda order, **_: f"{name}/{order}")(ship)("request", 7)
+    assert client.lock(lambda request, **rest: f"{name}/{rest['order']}")(ship)("request", 7)
+    assert client.lock(lambda shop: f"{name}/{shop}")(ship)("request", 1, shop=7)
+
+
 def test_a_decorator_takes_names_from_the_arguments(client, name, caplog):
     def held():
         return sorted(entry.key.split(b"/")[1] for entry in client.kv.list(name))
