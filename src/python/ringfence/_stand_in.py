@@ -5,7 +5,17 @@ the transaction, so the stand-ins refuse them.
 """
 
 import re
-from collections.abc import Awaitable, Callable, Generator
+import sys
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from contextlib import (
+    AsyncExitStack,
+    ExitStack,
+    aclosing,
+    asynccontextmanager,
+    closing,
+    contextmanager,
+    suppress,
+)
 from functools import cache, partial
 from threading import get_ident
 from types import BuiltinMethodType, CoroutineType, MethodType
@@ -100,7 +110,7 @@ class Gate:
             del self._calls[call]
         if isinstance(result, CoroutineType):
             return self.awaited(result, is_harmless)
-        return self.guard(result)
+        return self._deferred(result) if name in ("copy", "stream") else self.guard(result)
 
     async def awaited(self, work: Awaitable[object], is_harmless: bool) -> Any:
         self._calls[call := object()] = 0
@@ -116,6 +126,38 @@ class Gate:
         if not is_harmless:
             self.check()
             self._check_lock()
+
+    def _deferred(self, result: Any) -> Any:
+        """psycopg's streams and copies send their statement at their first use, so check then."""
+        if isinstance(result, Generator):
+            return self._stream(result)
+        if isinstance(result, AsyncGenerator):
+            return self._async_stream(result)
+        if is_from("contextlib", result):
+            return self._copy(result) if hasattr(result, "__enter__") else self._async_copy(result)
+        return self.guard(result)
+
+    def _stream(self, rows: Generator[Any, None, None]) -> Generator[Any, None, None]:
+        with closing(rows), suppress(StopIteration):
+            yield self.call(rows, "send", None)
+            yield from rows
+
+    async def _async_stream(self, rows: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+        async with aclosing(rows):
+            with suppress(StopAsyncIteration):
+                yield await self.awaited(anext(rows), is_harmless=False)
+            async for row in rows:
+                yield row
+
+    @contextmanager
+    def _copy(self, copy: object) -> Generator[Any, None, None]:
+        with ExitStack() as stack:
+            yield self.call(stack, "enter_context", copy)
+
+    @asynccontextmanager
+    async def _async_copy(self, copy: object) -> AsyncGenerator[Any, None]:
+        async with AsyncExitStack() as stack:
+            yield await self.call(stack, "enter_async_context", copy)
 
     def _psycopg2_cursor(
         self,
@@ -188,7 +230,12 @@ def _stand_in_class(kind: type) -> type:
     members["__class__"] = property(lambda self: self._real.__class__)
     if hasattr(kind, "__await__"):
         members["__await__"] = _StandIn._await
-    return type(kind.__name__, (_StandIn,), members)
+    made = type(kind.__name__, (_StandIn,), members)
+    # SQLAlchemy reflects tables through `inspect`, which ignores `__class__`.
+    inspection: Any = sys.modules.get("sqlalchemy.inspection")
+    if kind.__module__.startswith("sqlalchemy") and hasattr(inspection, "_inspects"):
+        inspection._inspects(made)(lambda one: inspection.inspect(one._real, raiseerr=False))
+    return made
 
 
 def _sends(kind: type) -> bool:

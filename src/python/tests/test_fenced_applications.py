@@ -225,3 +225,49 @@ def test_a_loss_ends_a_transaction_whose_block_goes_on(
                 time.sleep(0.01)
         # This waits for the transaction's end, and can't cause it.
         database.ask("INSERT INTO ringfence_fences VALUES ('a', 1)")
+
+
+@pytest.mark.parametrize("kind", ["postgres"])
+def test_streams_and_copies_do_not_start_after_the_block(ringfence_server, database, kind):
+    returning, copying = f"{insert(1)}, (2) RETURNING token", "COPY ledger (token) FROM STDIN"
+    lock = ringfence_server.client().lock("a", ttl=LONG_TTL)
+    with database.connect(autocommit=True) as connection, lock:
+        with lock.fenced(connection, kind) as db:
+            assert list(db.cursor().stream(returning)) == [(1,), (2,)]
+            with db.cursor().copy(copying) as copy:
+                copy.write_row([3])
+            rows, copy = db.cursor().stream(returning), db.cursor().copy(copying)
+        with ended():
+            list(rows)
+        with ended(), copy:
+            pass
+        # An abandoned stream must free its connection for the rollback.
+        with suppress(KeyError), lock.fenced(connection, kind) as db:
+            for _ in db.cursor().stream(returning):
+                raise KeyError
+
+    async def main():
+        lock = ringfence_server.aio_client().lock("a", ttl=LONG_TTL)
+        async with asynchronous_link(database, "psycopg") as (connection, _), lock:
+            async with lock.fenced(connection, kind) as db:
+                assert [row async for row in db.cursor().stream(returning)] == [(1,), (2,)]
+                async with db.cursor().copy(copying) as copy:
+                    await copy.write_row([3])
+                rows, copy = db.cursor().stream(returning), db.cursor().copy(copying)
+            with ended():
+                await anext(rows)
+            with ended():
+                await copy.__aenter__()
+
+    asyncio.run(main())
+    assert database.written() == [1, 2, 3] * 2
+
+
+@pytest.mark.parametrize("kind", ["postgres"])
+def test_sqlalchemy_reflects_tables_through_the_stand_in(client, name, database, kind):
+    lock = client.lock(name, ttl=LONG_TTL)
+    with link(database, "sqlalchemy") as (connection, _), lock, lock.fenced(connection, kind) as db:
+        assert sqlalchemy.inspect(db).has_table("ledger")
+        ledger = sqlalchemy.Table("ledger", sqlalchemy.MetaData(), autoload_with=db)
+        db.execute(ledger.insert().values(token=1))
+    assert database.written() == [1]
