@@ -271,7 +271,8 @@ def fenced(lock: BaseClaims, given: T, database: str) -> Iterator[T]:
                 # The check may have waited for a former holder's transaction.
                 lock._check_owned()
                 try:
-                    yield gate.stand_in(connection)
+                    with gate.lend(connection) as db:
+                        yield db
                     gate.check()
                 finally:
                     gate.is_closed = True

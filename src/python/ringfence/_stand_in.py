@@ -93,6 +93,27 @@ class Gate:
         kind: type = type(real)
         return _stand_in_class(kind)(real, self)
 
+    @contextmanager
+    def lend(self, connection: Any) -> Generator[Any, None, None]:
+        """Yields the object through which a block writes."""
+        if not is_from("psycopg2", connection):
+            yield self.stand_in(connection)
+            return
+        # The C functions of psycopg 2 accept no stand-in, so only the block's cursors get a guard.
+        base: type = type(connection.cursor())
+        factory, kind = connection.cursor_factory, _psycopg2_class(base)
+
+        def guarded(*arguments: Any) -> Any:
+            cursor = kind(*arguments)
+            cursor._gate = self
+            return cursor
+
+        connection.cursor_factory = guarded
+        try:
+            yield connection
+        finally:
+            connection.cursor_factory = factory
+
     def call(self, real: Any, name: str, /, *arguments: Any, **keywords: Any) -> Any:
         # asyncpg's `fetchmany` runs a statement, and a cursor's doesn't.
         is_harmless = name.startswith(_HARMLESS) or (
@@ -230,6 +251,9 @@ def _stand_in_class(kind: type) -> type:
     members["__class__"] = property(lambda self: self._real.__class__)
     if hasattr(kind, "__await__"):
         members["__await__"] = _StandIn._await
+    if any(one.__name__ in ("Session", "AsyncSession") for one in kind.__mro__):
+        # A block that was given a `scoped_session` may call it to get its session.
+        members["__call__"] = lambda self: self
     made = type(kind.__name__, (_StandIn,), members)
     # SQLAlchemy reflects tables through `inspect`, which ignores `__class__`.
     inspection: Any = sys.modules.get("sqlalchemy.inspection")

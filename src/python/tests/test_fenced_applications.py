@@ -143,7 +143,10 @@ def test_nothing_of_the_block_writes_after_its_transaction(client, name, databas
                     psycopg2.sql.Identifier("a")
                 )
                 psycopg2.extras.execute_values(db.cursor(), composed, [(1,)])
+                assert composed.as_string(db).endswith('"a"')
+                psycopg2.extras.register_uuid(conn_or_curs=db)
             if driver == "orm":
+                assert db() is db
                 query = db.query(Row).filter(Row.id.in_(db.query(Row.id)))
                 assert [row.token for row in query] == [query[0].token] == [1]
         with ended():
@@ -154,7 +157,7 @@ def test_nothing_of_the_block_writes_after_its_transaction(client, name, databas
         with ended(), lock.fenced(db, kind) as db:
             (db if is_alchemy else db.cursor()).execute(text(insert(3)))
             with ended():
-                db.commit()
+                db.cursor().execute("COMMIT") if driver == "psycopg2" else db.commit()
     assert database.written() == [1]
 
 
