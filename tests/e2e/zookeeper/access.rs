@@ -143,8 +143,9 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
     let large: Vec<_> = entries.chain(Acl::open()).collect();
     zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
     grant_anonymous(&roles_on(&cluster).await, "zk/*").await;
+    // The probe exceeds the quota only together with `/before`, so it needs the new role's count.
     until("the first count", async || {
-        let codes = zk.codes([create("/probe", &"x".repeat(40_000), PERSISTENT), delete("/probe")]).await;
+        let codes = zk.codes([create("/probe", &"x".repeat(25_000), PERSISTENT), delete("/probe")]).await;
         if codes[0] == code::SYSTEM { Ok(()) } else { Err(format!("{codes:?}")) }
     })
     .await;
