@@ -41,7 +41,7 @@ public final class Readers {
     }
     // Afterwards, only a lock that was renewed through the new leader still exists.
     Thread.sleep(TTL_MS + 2_000);
-    expect("keys of locks and readers", client.getKeys().count(), LOCKS + count);
+    expect("fields of modes and readers", fields(client), LOCKS + count);
     expect("writers beside readers", writers(client), 0);
     LEAVE.countDown();
     for (Thread reader : readers) {
@@ -67,6 +67,15 @@ public final class Readers {
     CALLS.acquire();
     call.run();
     CALLS.release();
+  }
+
+  // The readers' own keys prove nothing: Redisson renews only one lock's, on Redis too.
+  private static int fields(RedissonClient client) {
+    int fields = 0;
+    for (int lock = 0; lock < LOCKS; lock++) {
+      fields += client.getMap("rw" + lock).size();
+    }
+    return fields;
   }
 
   private static int writers(RedissonClient client) {
