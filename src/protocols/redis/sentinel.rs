@@ -18,7 +18,7 @@ use futures::{
 };
 use parking_lot::Mutex;
 use ringfence_service::members::Members;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     commands::arguments::option,
@@ -31,6 +31,9 @@ use crate::{
 /// How often a member refreshes the other members' addresses, as long as Sentinel clients keep
 /// asking.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
+/// Time for clients to reconnect by themselves before they hear of a new master. ioredis gives up
+/// for good if the announcement arrives while it reconnects.
+const ANNOUNCE_AFTER: Duration = Duration::from_secs(3);
 /// The master name that Redis' documentation uses. Clients may ask for this name or for the
 /// cluster's name.
 const USUAL_NAME: &str = "mymaster";
@@ -161,7 +164,8 @@ impl Sentinel {
         loop {
             let seen = self.members.leadership();
             if let Some(new) = self.elected(tls).await.filter(|new| Some(new) != old) {
-                return new;
+                sleep(ANNOUNCE_AFTER).await;
+                return self.elected(tls).await.unwrap_or(new);
             }
             // The leader's address can become known, or change, without an election.
             let _ = timeout(REFRESH_EVERY, self.members.leadership_changed(&seen)).await;
