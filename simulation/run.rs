@@ -38,8 +38,7 @@ use crate::{
 
 /// A world that still runs this long after its last fault counts as stuck.
 const STUCK_AFTER: Duration = Duration::from_secs(900);
-/// Maximum real time for a world. The limit catches a world whose simulated time no longer
-/// advances, for example because of a busy loop. A world normally takes a few seconds.
+/// Maximum real time for which a world's simulated clock may stand still, as in a busy loop.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
 /// Maximum time for each kind of operation once a majority is repaired.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
@@ -139,7 +138,7 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     let (sender, ended) = mpsc::channel();
     // Sending fails only if the caller has stopped waiting, because the run took too long.
     let ran = thread.spawn(move || drop(sender.send(one(&copy, &options, there))));
-    let mut outcome = match ran.map(|_| ended.recv_timeout(REAL_TIME_MAX)) {
+    let mut outcome = match ran.map(|_| await_end(&ended, &trace)) {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(RecvTimeoutError::Disconnected)) => {
             nothing(schedule, "the world's thread panicked outside the simulation")
@@ -149,6 +148,17 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
     };
     outcome.real = begun.elapsed();
     outcome
+}
+
+/// Waits as long as the world's clock advances, because a busy machine can make a world slow.
+fn await_end(ended: &mpsc::Receiver<Outcome>, trace: &Trace) -> Result<Outcome, RecvTimeoutError> {
+    loop {
+        let (before, _) = trace.last();
+        match ended.recv_timeout(REAL_TIME_MAX) {
+            Err(RecvTimeoutError::Timeout) if trace.last().0 > before => {}
+            result => return result,
+        }
+    }
 }
 
 /// Builds the outcome of a world that couldn't start.
