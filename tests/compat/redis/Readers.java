@@ -16,7 +16,6 @@ public final class Readers {
   private static final int TTL_MS = 30_000;
   // Redisson fails a call that waits too long for a connection of its pool.
   private static final Semaphore CALLS = new Semaphore(32);
-  private static final CountDownLatch LEAVE = new CountDownLatch(1);
 
   public static void main(String[] arguments) throws Exception {
     Thread.setDefaultUncaughtExceptionHandler(
@@ -43,9 +42,9 @@ public final class Readers {
     Thread.sleep(TTL_MS + 2_000);
     expect("fields of modes and readers", fields(client), LOCKS + count);
     expect("writers beside readers", writers(client), 0);
-    LEAVE.countDown();
-    for (Thread reader : readers) {
-      reader.join();
+    // Redisson has let the readers' own keys expire, so their own unlocks fail, on Redis too.
+    for (int lock = 0; lock < LOCKS; lock++) {
+      client.getReadWriteLock("rw" + lock).readLock().forceUnlock();
     }
     expect("writers after the readers", writers(client), LOCKS);
     // The library's threads would keep the program alive.
@@ -56,8 +55,7 @@ public final class Readers {
     try {
       call(lock::lock);
       entered.countDown();
-      LEAVE.await();
-      call(lock::unlock);
+      Thread.sleep(Long.MAX_VALUE);
     } catch (InterruptedException error) {
       throw new AssertionError(error);
     }
