@@ -32,7 +32,10 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 broken(format!("{id} ran twice"));
             }
         }
-        let precedes = |earlier: &Tally| earlier.client == tally.client || earlier.end < tally.start;
+        // Workers share a client's machine, so only the start tells their pipelines apart.
+        let precedes = |earlier: &Tally| {
+            (earlier.client, earlier.start) == (tally.client, tally.start) || earlier.end < tally.start
+        };
         if let Some((earlier, _)) = answered.iter().find(|(earlier, place)| *place > total && precedes(earlier)) {
             broken(format!("it overtook {}", earlier.id));
         }

@@ -209,5 +209,8 @@ fn a_script_over_several_keys_is_atomic_and_runs_once_in_order() {
     rejects(scripts::check, &pipeline(got(1, 1, "none"), got(1, 1, "none")), "have place 1");
     rejects(scripts::check, &pipeline(got(1, 1, "none"), got(3, 3, "a")), "ran twice");
     rejects(scripts::check, &pipeline(got(2, 2, "b"), got(1, 1, "none")), "overtook");
+    let mut two_workers = pipeline(got(2, 2, "b"), got(1, 1, "none"));
+    two_workers.redis.tallies[1].start += 1;
+    accepts(scripts::check, &two_workers);
     rejects(scripts::check, &pipeline(Outcome::Refused("LOADING".into()), got(2, 2, "a")), "despite");
 }
