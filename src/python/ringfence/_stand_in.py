@@ -108,6 +108,8 @@ class Gate:
             cursor._gate = self
             return cursor
 
+        # Statements on a connection itself don't check the lock, with any driver.
+        self._check_lock = lambda: None
         connection.cursor_factory = guarded
         try:
             yield connection
