@@ -107,7 +107,7 @@ func TestAWatchNoticesARevisionOfAnotherCluster(t *testing.T) {
 		return change, err
 	}
 	is(t, errorOf(first(ringfence.AfterRevision(1<<64-1))), ringfence.ErrCompacted, "only at revision")
-	equal(t, must(first(ringfence.AfterRevision(1000), ringfence.WithSnapshot())).Snapshot, true)
+	equal(t, must(first(ringfence.AfterRevision(1<<60), ringfence.WithSnapshot())).Snapshot, true)
 	unseen, last := must(writer.Put(ctx, "key", nil)), must(writer.Put(ctx, "key", nil))
 	equal(t, must(first(ringfence.AfterRevision(unseen))).Revision, last)
 }

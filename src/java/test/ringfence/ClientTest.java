@@ -119,7 +119,7 @@ class ClientTest {
   void watchNoticesRevisionOfAnotherCluster(TestServer server, Ringfence client) throws Exception {
     Watch watch = client.watch("key");
     fails(RingfenceException.class, "only at revision", watch.afterRevision(Long.MAX_VALUE)::open);
-    try (var changes = watch.afterRevision(1000).withSnapshot().open()) {
+    try (var changes = watch.afterRevision(1L << 60).withSnapshot().open()) {
       assertTrue(changes.take().snapshot());
     }
     var settings = Ringfence.builder().environment(Map.of()).endpoints(server.endpoint());
