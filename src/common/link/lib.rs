@@ -42,6 +42,10 @@ pub enum Kind {
     Calls,
     /// A client's watches, with `WatchRequest` and `WatchResponse`.
     Watches,
+    /// As `Calls`, but the client first [sends its token](preface::send_token).
+    CallsWithToken,
+    /// As `Watches`, but the client first [sends its token](preface::send_token).
+    WatchesWithToken,
 }
 
 /// The byte stream under a link.

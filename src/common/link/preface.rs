@@ -13,7 +13,11 @@ pub const BYTES: usize = 8;
 /// The first byte of every preface.
 const BEGINNING: u8 = b'R';
 
-const ALL: [Kind; 4] = [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches];
+const ALL: [Kind; 6] =
+    [Kind::Log, Kind::Asks, Kind::Calls, Kind::Watches, Kind::CallsWithToken, Kind::WatchesWithToken];
+
+/// The longest token. It equals the limit of a gRPC call's headers.
+pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
 /// The preface that older clients send to open a link of the kind `Calls`. Those clients never send
 /// the `members` call.
@@ -30,6 +34,10 @@ impl Kind {
             // kind.
             Self::Calls => *b"RFLINK\x02C",
             Self::Watches => *b"RFLINK\x01W",
+            // A member that can't read tokens declines these, and so never takes the client for the
+            // anonymous user.
+            Self::CallsWithToken => *b"RFLINK\x03C",
+            Self::WatchesWithToken => *b"RFLINK\x03W",
         }
     }
 }
@@ -84,4 +92,29 @@ pub async fn agree<W: Wire>(wire: &mut W, kinds: &[Kind]) -> io::Result<Option<K
     wire.write_all(&preface).await?;
     wire.flush().await?;
     Ok(Some(kind))
+}
+
+/// Sends a token after its length, as two big-endian bytes. Call it only after the peer has agreed
+/// to the link, because an HTTP proxy may log bytes that it doesn't understand.
+///
+/// # Errors
+/// The system's error, or a token that is too long.
+pub async fn send_token<W: Wire>(wire: &mut W, token: &[u8]) -> io::Result<()> {
+    let length = u16::try_from(token.len()).map_err(io::Error::other)?;
+    wire.write_all(&[&length.to_be_bytes()[..], token].concat()).await?;
+    wire.flush().await
+}
+
+/// Reads the token of [`send_token`].
+///
+/// # Errors
+/// The system's error, or a token that is too long or not UTF-8.
+pub async fn read_token<W: Wire>(wire: &mut W) -> io::Result<String> {
+    let length = usize::from(wire.read_u16().await?);
+    if length > TOKEN_BYTES_MAX {
+        return Err(io::Error::other(format!("a token of {length} bytes is too long")));
+    }
+    let mut token = vec![0; length];
+    wire.read_exact(&mut token).await?;
+    String::from_utf8(token).map_err(|_| io::Error::other("the token isn't UTF-8"))
 }

@@ -39,8 +39,9 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     };
     let callers = backend.callers.clone();
     let link = move |connection: ringfence_listen::Connection, closing| {
-        let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
-        transport::links::serve(service, cluster.clone(), connection, closing)
+        let (callers, name) = (callers.clone(), connection.certificate_name());
+        let identify = move |token: Option<&str>| callers.identify(token, name.as_ref().map(|name| &*name.0), None);
+        transport::links::serve(identify, cluster.clone(), connection, closing)
     };
     let answers = ringfence_listen::http::Answers { calls, requests, lasts };
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
@@ -53,7 +54,8 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     let (cluster, etcd) = protocols(backend);
     let (service, address) = (backend.callers.anonymous().clone(), backend.settings.client_listen);
     let router = ringfence_etcd::transport::add(transport::routes(&service, cluster.clone()), &etcd);
-    let link = move |link, closing| transport::links::serve(service.clone(), cluster.clone(), link, closing);
+    let identify = move |_: Option<&str>| service.clone();
+    let link = move |link, closing| transport::links::serve(identify.clone(), cluster.clone(), link, closing);
     let links = incoming.serve(link, closing.clone());
     let served = async move {
         let calls = router.serve_with_shutdown(address, async move { closing.wait().await });

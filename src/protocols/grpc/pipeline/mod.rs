@@ -61,12 +61,29 @@ const MESSAGE_ANSWERS: usize = 256;
 #[derive(Clone)]
 pub struct Pipeline {
     services: Arc<Services>,
+    identify: Option<Arc<dyn Fn() -> Service + Send + Sync>>,
 }
 
 impl Pipeline {
     /// Creates the gRPC service for one caller.
     pub fn new(service: &Service, cluster: Cluster) -> Self {
-        Self { services: Arc::new(Services::new(service.clone(), cluster)) }
+        Self { services: Arc::new(Services::new(service.clone(), cluster)), identify: None }
+    }
+
+    /// Makes the pipeline identify its caller again for each call.
+    pub(crate) fn identifying(self, identify: impl Fn() -> Service + Send + Sync + 'static) -> Self {
+        Self { identify: Some(Arc::new(identify)), ..self }
+    }
+
+    /// Returns the services for one call.
+    fn services_for(&self, trace: Option<Trace>) -> Arc<Services> {
+        let service = match (&self.identify, trace) {
+            (None, None) => return self.services.clone(),
+            (None, Some(trace)) => self.services.service.in_trace(trace),
+            (Some(identify), None) => identify(),
+            (Some(identify), Some(trace)) => identify().in_trace(trace),
+        };
+        Arc::new(Services::new(service.clone(), self.services.cluster.clone().asked(service)))
     }
 
     /// Serves a [link](ringfence_link) after its handshake, until the link ends.
@@ -79,7 +96,7 @@ impl Pipeline {
         let served = ringfence_link::answer(wire, rules, |requests| {
             #[cfg(madsim)]
             let requests = transport::noted("/ringfence.v1.Pipeline/Open", requests);
-            Calls::new(self.services.clone(), requests.boxed()).map(|answer| {
+            Calls::new(self.clone(), requests.boxed()).map(|answer| {
                 // An error ends the link: send it as the last message. Calls that are still open
                 // get no answer.
                 let end = |why: Status| PipelineResponse { end: Some(in_message(&why)), ..PipelineResponse::default() };
@@ -97,7 +114,7 @@ impl pipeline_server::Pipeline for Pipeline {
     type OpenStream = Calls;
 
     async fn open(&self, request: Request<Streaming<v1::PipelineRequest>>) -> Result<Response<Calls>, Status> {
-        Ok(Response::new(Calls::new(self.services.clone(), request.into_inner().boxed())))
+        Ok(Response::new(Calls::new(self.clone(), request.into_inner().boxed())))
     }
 }
 
@@ -119,12 +136,6 @@ impl Services {
             cluster,
             service,
         }
-    }
-
-    /// Returns the services for a call in this trace.
-    fn in_trace(&self, trace: Trace) -> Arc<Self> {
-        let service = self.service.in_trace(trace);
-        Arc::new(Self::new(service.clone(), self.cluster.clone().asked(service)))
     }
 
     async fn answer(&self, call: Option<Call>) -> Answer {
@@ -183,7 +194,7 @@ type Requests = BoxStream<'static, Result<v1::PipelineRequest, Status>>;
 
 /// Runs the calls of one client stream, and yields their answers as a `Stream`.
 pub struct Calls {
-    services: Arc<Services>,
+    pipeline: Pipeline,
     /// The client's messages; `None` once it has closed its side.
     requests: Option<Requests>,
     /// The calls of the last message that haven't started yet.
@@ -197,10 +208,10 @@ pub struct Calls {
 }
 
 impl Calls {
-    fn new(services: Arc<Services>, requests: Requests) -> Self {
+    fn new(pipeline: Pipeline, requests: Requests) -> Self {
         Self {
-            stops: services.service.stopping(),
-            services,
+            stops: pipeline.services.service.stopping(),
+            pipeline,
             requests: Some(requests),
             next: Vec::new().into_iter(),
             open: FuturesUnordered::new(),
@@ -246,11 +257,9 @@ impl Calls {
             }
         };
         let method = method(call.as_ref());
-        let span = self.services.service.span(Some(traceparent.as_str()).filter(|trace| !trace.is_empty()), now);
-        let services = match &span {
-            Some(span) => self.services.in_trace(span.trace()),
-            None => self.services.clone(),
-        };
+        let span =
+            self.pipeline.services.service.span(Some(traceparent.as_str()).filter(|trace| !trace.is_empty()), now);
+        let services = self.pipeline.services_for(span.as_ref().map(|span| span.trace()));
         // If the stream has too many open calls, refuse this call but keep reading, because a
         // cancellation may be queued behind it. Cancelled calls don't count towards the limit,
         // although they are dropped only at their next poll.

@@ -19,16 +19,24 @@ use crate::{
     watch::Watch,
 };
 
-/// Serves a client's link, from its handshake until the link ends. `closing` aborts a handshake
-/// that is in progress, but not an established link.
-pub async fn serve(service: Service, cluster: Cluster, mut connection: Connection, closing: Stopping) {
+const KINDS: [Kind; 4] = [Kind::Calls, Kind::Watches, Kind::CallsWithToken, Kind::WatchesWithToken];
+
+/// Serves a client's link, from its handshake until the link ends. `identify` returns the service
+/// for the client's token, if any. `closing` aborts a handshake that is in progress, but not an
+/// established link.
+pub async fn serve(
+    identify: impl Fn(Option<&str>) -> Service + Send + Sync + 'static,
+    cluster: Cluster,
+    mut connection: Connection,
+    closing: Stopping,
+) {
     let agreed = tokio::select! {
         biased;
         () = closing.wait() => return,
-        agreed = timeout(HANDSHAKE_TIMEOUT, preface::agree(&mut connection, &[Kind::Calls, Kind::Watches])) => agreed,
+        agreed = timeout(HANDSHAKE_TIMEOUT, shake_hands(&mut connection)) => agreed,
     };
-    let kind = match agreed {
-        Ok(Ok(Some(kind))) => kind,
+    let (kind, token) = match agreed {
+        Ok(Ok(Some(agreed))) => agreed,
         Ok(Ok(None)) => return tracing::debug!("refused a link of a kind that clients may not open"),
         Ok(Err(error)) => return tracing::debug!(%error, "the link's handshake failed"),
         Err(_) => return tracing::debug!("the link's handshake timed out"),
@@ -36,10 +44,27 @@ pub async fn serve(service: Service, cluster: Cluster, mut connection: Connectio
     if let Err(error) = prepare(connection.tcp(), kind) {
         return tracing::debug!(%error, "can't set up the link's socket");
     }
-    match kind {
-        Kind::Watches => Watch::new(service).serve(connection).await,
-        _ => Pipeline::new(&service, cluster.asked(service.clone())).serve(connection).await,
+    let service = identify(token.as_deref());
+    if kind == Kind::Watches {
+        return Watch::new(service).serve(connection).await;
     }
+    let mut pipeline = Pipeline::new(&service, cluster.asked(service.clone()));
+    // The service checks an accepted token at each call. A rejected one may yet become valid, as
+    // when its issuer's new key arrives.
+    if token.is_some() && service.principal().name().is_empty() {
+        pipeline = pipeline.identifying(move || identify(token.as_deref()));
+    }
+    pipeline.serve(connection).await;
+}
+
+/// Returns `Calls` or `Watches`, and the client's token.
+async fn shake_hands(connection: &mut Connection) -> io::Result<Option<(Kind, Option<String>)>> {
+    let kind = match preface::agree(connection, &KINDS).await? {
+        Some(Kind::CallsWithToken) => Kind::Calls,
+        Some(Kind::WatchesWithToken) => Kind::Watches,
+        other => return Ok(other.map(|kind| (kind, None))),
+    };
+    Ok(Some((kind, Some(preface::read_token(connection).await?))))
 }
 
 /// Sets the socket options that limit the cost of a client that stops reading or disappears.
