@@ -18,18 +18,18 @@ use std::{
 };
 
 use futures::Stream;
-use parking_lot::Mutex;
 use ringfence_link::preface;
 use ringfence_tls::{Accepted, Acceptor, subject};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},
     task::JoinSet,
-    time::{Instant, Sleep, sleep, timeout},
+    time::{Sleep, sleep, timeout},
 };
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::{
+    last_heard::LastHeard,
     limits::{CONNECTIONS_MAX, FILES_RESERVED, FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT},
     open_files,
 };
@@ -210,27 +210,6 @@ macro_rules! on_wire {
 #[derive(Clone, Debug)]
 pub struct CertificateName(pub Arc<str>);
 
-/// The time at which a connection last received bytes.
-#[derive(Clone)]
-pub struct LastHeard(Arc<Mutex<Instant>>);
-
-impl LastHeard {
-    /// Starts at the current time.
-    pub(crate) fn now() -> Self {
-        Self(Arc::new(Mutex::new(Instant::now())))
-    }
-
-    /// The time of the last read.
-    pub fn at(&self) -> Instant {
-        *self.0.lock()
-    }
-
-    /// Records that bytes have just arrived.
-    pub(crate) fn note(&self) {
-        *self.0.lock() = Instant::now();
-    }
-}
-
 /// An accepted connection, with or without TLS.
 pub struct Connection {
     wire: Wire,
@@ -351,7 +330,11 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.has_written = true;
-        on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes))
+        let written = on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes));
+        if let (Some(heard), Poll::Ready(Ok(count))) = (&self.last_heard, &written) {
+            heard.wrote(*count);
+        }
+        written
     }
 
     fn poll_write_vectored(

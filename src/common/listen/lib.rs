@@ -10,6 +10,8 @@ pub mod attended;
 pub mod http;
 #[cfg(not(madsim))]
 mod incoming;
+#[cfg(not(madsim))]
+mod last_heard;
 pub mod limits;
 #[cfg(not(madsim))]
 pub mod open_files;

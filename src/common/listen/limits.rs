@@ -47,6 +47,13 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a client's answer to a keepalive ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A ping waits behind earlier answers in buffers that the server can't see. Its timeout begins
+/// when a link of this rate would have delivered them.
+pub const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
+
+/// The longest such delay, which bounds how long a busy client's death goes unnoticed.
+pub const BACKLOG_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// Maximum number of streams that a client may reset before the server has accepted them. Beyond
 /// this number, the server closes the connection, as a defence against the rapid reset attack. The
 /// usual limit of 20 is too low for honest clients: when the server stalls briefly, all calls with

@@ -15,7 +15,10 @@ use http::Uri;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore, client::Resumption, pki_types::ServerName, sign::SingleCertAndKey};
-use tokio::{net::TcpStream, time::Instant};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower_service::Service;
 
@@ -59,6 +62,14 @@ pub struct Connector {
     renewed: Arc<Renewed<ClientConfig>>,
     name: Option<ServerName<'static>>,
     logged: Option<Logged>,
+    steps: Option<Steps>,
+}
+
+/// See [`Connector::stepwise`].
+#[derive(Clone)]
+struct Steps {
+    limit: Duration,
+    on_handshake: Arc<dyn Fn() + Send + Sync>,
 }
 
 /// For each address, the last warning that was logged and its time.
@@ -83,13 +94,20 @@ impl Connector {
             server_name(name).ok_or(TlsError::Form { file: format!("the server name {name:?}"), why })
         };
         let name = name.map(of_name).transpose()?;
-        Ok(Self { renewed: Arc::new(Renewed::new(group, false, config)?), name, logged: None })
+        Ok(Self { renewed: Arc::new(Renewed::new(group, false, config)?), name, logged: None, steps: None })
     }
 
     /// Makes the connector log a warning when a certificate problem prevents a connection.
     #[must_use]
     pub fn telling(mut self) -> Self {
         self.logged = Some(Logged::default());
+        self
+    }
+
+    /// Gives connecting and the handshake this time each, and reports every finished handshake.
+    #[must_use]
+    pub fn stepwise(mut self, limit: Duration, on_handshake: impl Fn() + Send + Sync + 'static) -> Self {
+        self.steps = Some(Steps { limit, on_handshake: Arc::new(on_handshake) });
         self
     }
 
@@ -106,22 +124,43 @@ impl Connector {
         let host = Host::of(self, &uri)?;
         let mut config = self.renewed.current().await;
         Arc::make_mut(&mut config).alpn_protocols = vec![protocol.to_vec()];
-        let stream = host.reach().await?;
-        let shaken = TlsConnector::from(config).connect(host.name.clone(), stream).await;
-        shaken.map_err(|error| self.explain(&error, &host.name.to_str()))
+        Ok(self.shake_hands(&host, config).await?.0)
+    }
+
+    /// Returns the stream and the handshake's duration, which is at least a round trip.
+    async fn shake_hands(
+        &self,
+        host: &Host<'_>,
+        config: Arc<ClientConfig>,
+    ) -> Result<(TlsStream<TcpStream>, Duration), ConnectFailure> {
+        let stream = self.step("connecting", host.reach()).await??;
+        let began = Instant::now();
+        let shaken =
+            self.step("the TLS handshake", TlsConnector::from(config).connect(host.name.clone(), stream)).await?;
+        let stream = shaken.map_err(|error| self.explain(&error, &host.name.to_str()))?;
+        if let Some(steps) = &self.steps {
+            (steps.on_handshake)();
+        }
+        Ok((stream, began.elapsed()))
+    }
+
+    async fn step<T>(&self, what: &str, work: impl Future<Output = T>) -> io::Result<T> {
+        let Some(steps) = &self.steps else { return Ok(work.await) };
+        timeout(steps.limit, work)
+            .await
+            .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("{what} timed out")))
     }
 
     async fn connect(self, uri: Uri) -> Result<Dialled, ConnectFailure> {
         let host = Host::of(&self, &uri)?;
         let config = self.renewed.current().await;
-        let stream = host.reach().await?;
         let dialled = async {
-            let stream = TlsConnector::from(config).connect(host.name.clone(), stream).await?;
-            Greeted::by_server(stream).await
+            let (stream, round_trip) = self.shake_hands(&host, config).await?;
+            Greeted::by_server(stream, round_trip).await.map_err(|error| self.explain(&error, &host.name.to_str()))
         };
         let failure = match dialled.await {
             Ok(greeted) => return Ok(TokioIo::new(greeted)),
-            Err(error) => self.explain(&error, &host.name.to_str()),
+            Err(failure) => failure,
         };
         if let ConnectFailure::Untrusted(why) = &failure {
             self.log_failure(&format!("{}:{}", host.host, host.port), why);

@@ -14,9 +14,9 @@ use tokio::{
 };
 use tokio_rustls::client::TlsStream;
 
-/// How long to wait for the server's first bytes. Ringfence sends them at once, as HTTP/2 allows.
-/// If a server waits for the client instead, the client uses the connection without knowing whether
-/// the server accepted its certificate.
+/// How long to wait for the server's first bytes, beyond a round trip. Ringfence sends them at
+/// once, as HTTP/2 allows. If a server waits for the client instead, the client uses the connection
+/// without knowing whether the server accepted its certificate.
 const GREETING_WAIT: Duration = Duration::from_millis(300);
 
 /// A TLS stream, with the first bytes that the server sent.
@@ -34,9 +34,9 @@ impl Greeted {
     /// # Errors
     /// The server closed the connection, or sent an alert because it doesn't accept the client's
     /// certificate.
-    pub(crate) async fn by_server(mut stream: TlsStream<TcpStream>) -> io::Result<Self> {
+    pub(crate) async fn by_server(mut stream: TlsStream<TcpStream>, round_trip: Duration) -> io::Result<Self> {
         let mut early = vec![0; 256];
-        let read = match tokio::time::timeout(GREETING_WAIT, stream.read(&mut early)).await {
+        let read = match tokio::time::timeout(GREETING_WAIT + round_trip, stream.read(&mut early)).await {
             Ok(Ok(0)) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "closed after the handshake")),
             Ok(read) => read?,
             Err(_) => 0,

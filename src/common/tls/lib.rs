@@ -53,9 +53,11 @@ pub mod subject;
 #[cfg(test)]
 mod tests;
 mod verifiers;
+mod wrapping;
 
 pub use acceptor::{Accepted, Acceptor, Served, served};
 pub use connector::{ConnectFailure, Connector, Dialled};
 pub use error::TlsError;
 pub use group::{Group, Source};
 pub use plain::TLS_ALONE;
+pub use wrapping::Wrapping;

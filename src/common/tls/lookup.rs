@@ -48,6 +48,13 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
     TcpStream::connect(addresses.as_slice()).await
 }
 
+/// Waits until the host has addresses or its lookup has failed, so that the lookup doesn't use up
+/// the time for connecting. Cancel safe.
+pub async fn prepare(host: &str) {
+    // Connecting reports a failure.
+    let _ = resolve(host.trim_matches(['[', ']']), ask_system).await;
+}
+
 /// Returns a connector without TLS, for tonic's `connect_with_connector`. A name's addresses share
 /// the timeout.
 pub fn plain_connector(connect_timeout: Duration) -> HttpConnector<Resolver> {

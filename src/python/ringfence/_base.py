@@ -40,13 +40,14 @@ class BaseClient:
         cert: File | None = None,
         cert_key: File | None = None,
         credentials: File | None = None,
-        timeout: Seconds = 10,
+        timeout: Seconds | None = None,
     ) -> None:
         """Checks the settings. The client connects at its first call.
 
         Missing arguments come from RINGFENCE_ENDPOINTS, RINGFENCE_CACERT, RINGFENCE_CERT,
         RINGFENCE_CERT_KEY and RINGFENCE_CREDENTIALS, then from `ringfence login`. `timeout` limits
-        one request with its retries, but no wait for a lock or a change.
+        one request with its retries, but no wait for a lock or a change. By default it is 10
+        seconds, and longer while a transfer progresses.
         """
         files = {"cacert": cacert, "cert": cert, "certKey": cert_key, "credentials": credentials}
         paths = {name: os.fsdecode(file) for name, file in files.items() if file is not None}

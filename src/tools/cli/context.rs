@@ -21,6 +21,8 @@ pub type Done = Result<u8, Failure>;
 /// Timeout for auxiliary requests, such as the status request that explains a failure. To answer a
 /// status request, a member may need a second to query the other members.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// The client's default deadline.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
                               reads with --stale still work";
 
@@ -53,8 +55,10 @@ impl Context {
         let credentials = global.token.credentials.clone();
         let settings = Settings { endpoints: Some(global.endpoints.clone()), cacert, cert, cert_key, credentials };
         let (endpoints, login) = (settings.urls(), Login { file: settings.token_file() });
-        let mut builder =
-            settings.builder()?.deadline(global.timeout).connect_timeout(global.timeout.min(Duration::from_secs(2)));
+        let mut builder = settings.builder()?;
+        if let Some(timeout) = global.timeout {
+            builder = builder.deadline(timeout).connect_timeout(timeout.min(Duration::from_secs(2)));
+        }
         // A parent process passes its trace context in this variable.
         if let Ok(trace) = std::env::var("TRACEPARENT") {
             builder = builder.traceparent(move || Some(trace.clone()));
@@ -65,7 +69,7 @@ impl Context {
             endpoints,
             tls: global.tls.clone(),
             credentials: global.token.credentials.clone(),
-            timeout: global.timeout,
+            timeout: global.timeout.unwrap_or(TIMEOUT_DEFAULT),
             login,
             builder,
             answered: AtomicBool::new(false),

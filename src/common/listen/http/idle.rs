@@ -12,7 +12,7 @@ use std::{
 
 use hyper::rt::{Sleep, Timer};
 
-use crate::{incoming::LastHeard, limits::HEADERS_TIMEOUT};
+use crate::{last_heard::LastHeard, limits::HEADERS_TIMEOUT};
 
 /// Tells `hyper` when to give up waiting for the head of a request.
 pub struct HeadTimer {

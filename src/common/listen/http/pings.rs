@@ -11,7 +11,7 @@ use h2::{Ping, PingPong};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
-    incoming::LastHeard,
+    last_heard::LastHeard,
     limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT},
 };
 
@@ -38,16 +38,16 @@ impl Pings {
             self.next.as_mut().reset(Instant::now() + KEEPALIVE_INTERVAL);
         }
         while self.next.as_mut().poll(context).is_ready() {
-            if self.asked {
-                return Poll::Ready(());
-            }
             let due = self.heard.at() + KEEPALIVE_INTERVAL;
             if due > Instant::now() {
                 self.next.as_mut().reset(due);
                 continue;
             }
+            if self.asked {
+                return Poll::Ready(());
+            }
             self.asked = pings.send_ping(Ping::opaque()).is_ok();
-            self.next.as_mut().reset(Instant::now() + KEEPALIVE_TIMEOUT);
+            self.next.as_mut().reset(self.heard.delivery() + KEEPALIVE_TIMEOUT);
             // Register the waker, so that the pong wakes the connection.
             let _ = pings.poll_pong(context);
         }

@@ -4,14 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ringfence_proto::v1::{self, cluster_client::ClusterClient};
-use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use tonic::{Status, Streaming};
 
 use super::cluster::Cluster;
 use crate::{
     call::{Attempt, Error, Failure, Result, Revision, Subject, Verdict, classify},
-    wire::{Address, HasHeader, LongCall, MESSAGE_BYTES_MAX, Member, NO_ANSWER},
+    wire::{Address, HasHeader, LongCall, MESSAGE_BYTES_MAX, Member, NO_ANSWER, Progress},
 };
 
 /// The client gives up on a member that is silent for this long. Each chunk of a backup normally
@@ -28,6 +27,7 @@ pub struct Backup {
     parts: Streaming<v1::ClusterBackupResponse>,
     /// Keeps the call's connection reserved while the stream is open.
     _call: LongCall,
+    progress: Progress,
     address: Address,
     /// The state's revision. The backup includes every write that was acknowledged before the call,
     /// unless it was requested with `stale_backup`.
@@ -102,6 +102,7 @@ impl Cluster {
         Ok(Backup {
             parts,
             _call: call,
+            progress: self.client.dispatcher().member(&address).progress.clone(),
             address,
             revision: first.revision(),
             keys: first.keys,
@@ -120,16 +121,16 @@ impl Backup {
     /// start again. Refusal `BACKUP_TOO_SLOW`.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         while !self.complete {
-            let part = match timeout(SILENCE_MAX, self.parts.next()).await {
-                Ok(Some(Ok(part))) => part,
-                Ok(Some(Err(status))) => {
+            let part = match self.progress.unless_silent(SILENCE_MAX, self.parts.next()).await {
+                Some(Some(Ok(part))) => part,
+                Some(Some(Err(status))) => {
                     return Err(match classify(&status, Subject::default()) {
                         Verdict::Final(error) => error,
                         Verdict::NotDone(trouble) | Verdict::Unknown(trouble) => self.cut_off(&trouble.message),
                     });
                 }
-                Ok(None) => return Err(self.cut_off("the stream ended")),
-                Err(_) => return Err(self.cut_off(NO_ANSWER)),
+                Some(None) => return Err(self.cut_off("the stream ended")),
+                None => return Err(self.cut_off(NO_ANSWER)),
             };
             self.records = part.records;
             self.complete = part.complete;

@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ringfence_proto::v1;
-use tokio::time::timeout;
 
 use super::{
     options::{GetOptions, WatchOptions},
@@ -77,8 +76,8 @@ impl Opened<'_> {
         let Some(witness) = witness else { return Ok(()) };
         let request = GetOptions::key(&witness.key).at_revision(witness.at).stale().into_request();
         let member = self.dispatcher.member(self.address);
-        let answer = timeout(READ_TIMEOUT, member.ask(request, READ_TIMEOUT)).await;
-        let answer = answer.map_err(|_| Verdict::NotDone(Trouble::member(NO_ANSWER)))?;
+        let answer = member.progress.unless_silent(READ_TIMEOUT, member.ask(request, READ_TIMEOUT)).await;
+        let answer = answer.ok_or_else(|| Verdict::NotDone(Trouble::member(NO_ANSWER)))?;
         match answer.map_err(|status| classify(&status, Subject::default())) {
             Ok(answer) => {
                 let is_same = |kv: &v1::KeyValue| kv.mod_revision == witness.mod_revision && kv.value == witness.value;

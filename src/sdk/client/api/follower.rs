@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use ringfence_proto::v1::{self, watch_canceled::Reason, watch_response::Response};
 use tokio::{
     sync::{Notify, mpsc, oneshot},
-    time::{sleep, timeout},
+    time::sleep,
 };
 use tonic::Status;
 
@@ -196,11 +196,12 @@ impl Follower {
         let parts = super::mistakes::kept_parts(self.parts.events.len(), &mut self.parts).unwrap_or(parts);
         self.parts = parts;
         let known = self.dispatcher.known();
-        let opened = timeout(START_TIMEOUT, self.dispatcher.member(address).watch(self.create())).await;
+        let member = self.dispatcher.member(address);
+        let opened = member.progress.unless_silent(START_TIMEOUT, member.watch(self.create())).await;
         let (requests, mut answers) = match opened {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(status)) => return stream_end(&status),
-            Err(_) => return StreamEnd::Broken(Trouble::unreached("opening the watch timed out")),
+            Some(Ok(stream)) => stream,
+            Some(Err(status)) => return stream_end(&status),
+            None => return StreamEnd::Broken(Trouble::unreached("opening the watch timed out")),
         };
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
@@ -217,7 +218,7 @@ impl Follower {
                 },
                 () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("its health check failed")),
                 never = &mut asking => match never {},
-                () = sleep(silence_max) => return StreamEnd::Broken(Trouble::member("the watch went silent")),
+                () = member.progress.silence(silence_max) => return StreamEnd::Broken(Trouble::member("the watch went silent")),
             };
             silence_max = self.progress_interval() * 3 + Duration::from_secs(2);
             if let Err(end) = self.take(address, answer, known).await {

@@ -79,6 +79,10 @@ impl Dispatcher {
         F: Future<Output = Result<A, Status>>,
     {
         let mut attempts = Attempts::new(self, plan);
+        if !self.looked_up(plan.deadline).await {
+            let message = format!("{}: no name server answered for the endpoints' names in time", plan.what);
+            return Err(attempts.failure(Error::Unavailable { message }));
+        }
         loop {
             let Some(address) = attempts.next_member().await else {
                 return Err(attempts.give_up());
@@ -88,16 +92,21 @@ impl Dispatcher {
                 continue;
             }
             if plan.safety == Safety::Once
-                && let Err(verdict) = self.is_alive(&address, plan.patience(attempts.made, Instant::now())).await
+                && let Err(verdict) = self.is_alive(&address, &plan, attempts.made).await
             {
                 attempts.record_failure(&address, verdict)?;
                 continue;
             }
             let sent = Moment::now();
-            let time = plan.attempt_timeout(attempts.made, sent.instant);
-            let attempt = Attempt { member: self.member(&address), number: attempts.made, timeout: time };
-            let verdict = match timeout(time, ask(attempt)).await {
-                Ok(Ok(body)) => {
+            let (member, number) = (self.member(&address), attempts.made);
+            let timeout = plan.slow_attempt_timeout(number, sent.instant);
+            let answer = tokio::select! {
+                biased;
+                answer = ask(Attempt { member: member.clone(), number, timeout }) => Some(answer),
+                () = self.overdue(&member, &plan, number, sent.instant) => None,
+            };
+            let verdict = match answer {
+                Some(Ok(body)) => {
                     let header = body.header().copied();
                     match self.heard(&address, header).await {
                         Ok(_) => {
@@ -112,8 +121,8 @@ impl Dispatcher {
                         Err(trouble) => Verdict::NotDone(trouble),
                     }
                 }
-                Ok(Err(status)) => Box::pin(self.verified(&address, classify(&status, plan.subject))).await,
-                Err(_) => Verdict::Unknown(Trouble::member(NO_ANSWER)),
+                Some(Err(status)) => Box::pin(self.verified(&address, classify(&status, plan.subject))).await,
+                None => Verdict::Unknown(Trouble::member(NO_ANSWER)),
             };
             attempts.record_failure(&address, verdict)?;
         }
@@ -123,11 +132,11 @@ impl Dispatcher {
     /// accepts the write but never answers, which would leave the outcome unknown. So a member that
     /// hasn't answered recently must first answer a read. If it doesn't, the client tries another
     /// member.
-    async fn is_alive(self: &Arc<Self>, address: &Address, patience: Duration) -> Result<(), Verdict> {
+    async fn is_alive(self: &Arc<Self>, address: &Address, plan: &Plan, number: u32) -> Result<(), Verdict> {
         if self.answered_within(address, ALIVE_MAX) {
             return Ok(());
         }
-        let member = self.member(address);
+        let (member, patience) = (self.member(address), plan.patience(number, Instant::now()));
         let asked = async {
             let _one_at_a_time = member.liveness_check.lock().await;
             if self.answered_within(address, ALIVE_MAX) {
@@ -138,8 +147,10 @@ impl Dispatcher {
             self.note(address, answer.header());
             Ok(Some(answer))
         };
-        let silent = |_| Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
-        if let Some(answer) = timeout(patience, asked).await.unwrap_or_else(silent)? {
+        let silent = || Err(Verdict::NotDone(Trouble::unreached(NO_ANSWER)));
+        let left = plan.deadline.saturating_duration_since(Instant::now());
+        let asked = Box::pin(timeout(left, member.progress.unless_silent(patience, asked)));
+        if let Some(answer) = asked.await.ok().flatten().unwrap_or_else(silent)? {
             self.identify(address, answer.header).await.map_err(Verdict::NotDone)?;
             self.learn(answer);
         }

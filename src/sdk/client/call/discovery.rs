@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use ringfence_proto::v1::{self, Consistency};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::{
@@ -208,8 +208,9 @@ impl Dispatcher {
         time: Duration,
     ) -> Result<v1::ClusterMembersResponse, Status> {
         let request = v1::ClusterMembersRequest { consistency: consistency.into() };
-        let answer = timeout(time, self.member(address).ask(request, time)).await;
-        answer.unwrap_or_else(|_| Err(Status::deadline_exceeded(NO_ANSWER)))
+        let member = self.member(address);
+        let answer = member.progress.unless_silent(time, member.ask(request, time)).await;
+        answer.unwrap_or_else(|| Err(Status::deadline_exceeded(NO_ANSWER)))
     }
 }
 

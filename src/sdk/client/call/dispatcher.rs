@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use ringfence_proto::v1;
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
 
 use super::{
     backoff::RetryPolicy,
@@ -16,6 +19,9 @@ use super::{
     verdict::Trouble,
 };
 use crate::wire::{Address, Dialer, Member, Pool};
+
+/// How often a new client checks whether a lookup has ended.
+const LOOKUP_POLL: Duration = Duration::from_millis(2);
 
 /// Routes a client's calls to members.
 #[derive(Debug)]
@@ -74,9 +80,31 @@ impl Dispatcher {
         })
     }
 
-    /// Picks the next member that isn't in `tried`, or returns `None` if all were tried.
+    /// Picks the next member that isn't in `tried`, or returns `None` if all were tried. A member
+    /// whose name is still being looked up comes last.
     pub(crate) fn pick(&self, toward: Toward, tried: &[Address]) -> Option<Address> {
-        self.router.lock().pick(toward, tried, Instant::now())
+        let first = self.router.lock().pick(toward, tried, Instant::now())?;
+        if !self.member(&first).awaits_lookup() {
+            return Some(first);
+        }
+        let skipped = [tried, &self.awaiting_lookup()[..]].concat();
+        self.router.lock().pick(toward, &skipped, Instant::now()).or(Some(first))
+    }
+
+    /// Starts the lookups of all new members, and returns the members that still wait for theirs.
+    fn awaiting_lookup(&self) -> Vec<Address> {
+        self.addresses().into_iter().filter(|address| self.member(address).awaits_lookup()).collect()
+    }
+
+    /// Waits until the first lookup of any member's name has ended. Returns false at the deadline.
+    pub(crate) async fn looked_up(&self, deadline: Instant) -> bool {
+        while !self.is_bound() && self.awaiting_lookup().len() == self.addresses().len() {
+            if Instant::now() >= deadline {
+                return false;
+            }
+            sleep(LOOKUP_POLL).await;
+        }
+        true
     }
 
     pub(crate) fn member(&self, address: &Address) -> Arc<Member> {
@@ -166,6 +194,9 @@ impl Dispatcher {
 
     /// Updates the routing state after a failed attempt, and looks for the leader.
     pub(crate) fn failed(self: &Arc<Self>, address: &Address, trouble: &Trouble) {
+        if trouble.member_failed {
+            self.member(address).note_silence();
+        }
         {
             let mut router = self.router.lock();
             if trouble.member_failed {
@@ -211,6 +242,8 @@ impl Dispatcher {
             router.addresses()
         };
         self.pool.keep_only(&addresses);
+        // Look the names up now, so that a failover doesn't wait for a name server.
+        self.awaiting_lookup();
         known
     }
 }

@@ -18,6 +18,7 @@ mod error;
 mod freshness;
 mod health;
 mod ids;
+mod patience;
 mod plan;
 mod random;
 mod rollback;

@@ -38,6 +38,8 @@ pub(crate) struct Plan {
     pub(crate) safety: Safety,
     pub(crate) toward: Toward,
     pub(crate) deadline: Instant,
+    /// The deadline also ends a transfer that progresses.
+    pub(crate) is_firm: bool,
     /// After this time, the call doesn't start another round of attempts. A round tries each member
     /// once.
     pub(crate) last_round: Instant,
@@ -51,13 +53,14 @@ impl Plan {
             safety: Safety::Read,
             toward: Toward::Home,
             deadline,
+            is_firm: true,
             last_round: deadline,
             subject: Subject::default(),
         }
     }
 
     pub(crate) fn write(what: &'static str, safety: Safety, deadline: Instant) -> Self {
-        Self { what, safety, toward: Toward::Leader, deadline, last_round: deadline, subject: Subject::default() }
+        Self { safety, toward: Toward::Leader, ..Self::read(what, deadline) }
     }
 
     /// Shortens the deadline of a call that is part of a longer wait. `left` is the time that
@@ -65,6 +68,7 @@ impl Plan {
     /// can answer once.
     pub(crate) fn within(mut self, left: Option<Duration>) -> Self {
         let now = Instant::now();
+        self.is_firm |= left.is_some();
         if let Some(left) = left.filter(|left| *left < self.deadline.saturating_duration_since(now)) {
             self.last_round = now + left;
             self.deadline = self.deadline.min(now + left.max(ANSWER_TIME_MIN));
@@ -83,6 +87,11 @@ impl Plan {
             Safety::Once => self.deadline.saturating_duration_since(now),
             Safety::Read | Safety::Idempotent => self.patience(number, now),
         }
+    }
+
+    /// The timeout of that attempt at a member that shows a majority meanwhile.
+    pub(super) fn slow_attempt_timeout(&self, number: u32, now: Instant) -> Duration {
+        self.attempt_timeout(number.max(2), now)
     }
 
     /// Returns how long before the deadline the call stops starting attempts. The response to a

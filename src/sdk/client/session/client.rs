@@ -25,11 +25,14 @@ use crate::{
 /// The client ports of the local cluster.
 pub const LOCAL_ENDPOINTS: [&str; 3] = ["http://127.0.0.1:7601", "http://127.0.0.1:7602", "http://127.0.0.1:7603"];
 
+/// The time for a call, unless the application sets one.
+const DEADLINE_DEFAULT: Duration = Duration::from_secs(10);
+
 /// Settings of a client.
 #[derive(Clone, Debug)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
-    deadline: Duration,
+    deadline: Option<Duration>,
     connect_timeout: Duration,
     retry: RetryPolicy,
     tls: Option<TlsOptions>,
@@ -38,14 +41,15 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// The total time for a call, including its retries; 10 s by default. Waits for a lock have
-    /// their own limit.
+    /// The total time for a call, including its retries. By default it is 10 s, and longer while a
+    /// transfer progresses. Waits for a lock have their own limit.
     pub fn deadline(mut self, deadline: Duration) -> Self {
-        self.deadline = deadline;
+        self.deadline = Some(deadline);
         self
     }
 
-    /// The time for making one connection. 2 s by default.
+    /// The time for connecting, and again for the TLS handshake. 2 s by default. The first lookup
+    /// of a name doesn't count.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.connect_timeout = timeout;
         self
@@ -107,7 +111,7 @@ impl ClientBuilder {
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
-    deadline: Duration,
+    deadline: Option<Duration>,
     freshness: Freshness,
 }
 
@@ -134,6 +138,7 @@ impl Client {
         let builder = Self::builder(endpoints);
         let first = builder.connect_timeout;
         let client = builder.build()?;
+        client.dispatcher().looked_up(client.out_of_time()).await;
         client.with_deadline(first).ask_members(v1::Consistency::Stale.into()).await?;
         Ok(client)
     }
@@ -142,7 +147,7 @@ impl Client {
     pub fn builder<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
-            deadline: Duration::from_secs(10),
+            deadline: None,
             connect_timeout: Duration::from_secs(2),
             retry: RetryPolicy::default(),
             tls: None,
@@ -153,7 +158,7 @@ impl Client {
 
     /// The same client with another deadline for its calls.
     pub fn with_deadline(&self, deadline: Duration) -> Client {
-        Client { deadline, ..self.clone() }
+        Client { deadline: Some(deadline), ..self.clone() }
     }
 
     /// Returns a copy of the client whose reads have this freshness. Use it to read locks,
@@ -180,15 +185,15 @@ impl Client {
 
     /// The deadline of a call that starts now.
     pub(crate) fn out_of_time(&self) -> Instant {
-        Instant::now() + self.deadline
+        Instant::now() + self.deadline.unwrap_or(DEADLINE_DEFAULT)
     }
 
     pub(crate) fn read(&self, what: &'static str) -> Plan {
-        Plan::read(what, self.out_of_time())
+        Plan { is_firm: self.deadline.is_some(), ..Plan::read(what, self.out_of_time()) }
     }
 
     pub(crate) fn write(&self, what: &'static str, safety: Safety) -> Plan {
-        Plan::write(what, safety, self.out_of_time())
+        Plan { is_firm: self.deadline.is_some(), ..Plan::write(what, safety, self.out_of_time()) }
     }
 
     pub(crate) async fn call<Q: UnaryRequest>(&self, plan: Plan, request: Q) -> Result<Answer<Q::Answer>, Failure> {

@@ -28,7 +28,7 @@ use tonic::{Response, Status};
 
 use super::{
     cleanup::Cleanup,
-    lease::{Lease, Loss, renewal_period},
+    lease::{Lease, Loss, drift_allowance, renewal_period},
 };
 use crate::{
     call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, classify},
@@ -173,7 +173,9 @@ impl Renewer {
     fn handle(&mut self, command: RenewerCommand) {
         match command {
             RenewerCommand::Begin(lease) => {
-                let due = Instant::now() + renewal_period(lease.ttl);
+                // A slow opening has used up part of the lease.
+                let used = lease.ttl.saturating_sub(lease.remaining() + drift_allowance(lease.ttl));
+                let due = Instant::now() + renewal_period(lease.ttl).saturating_sub(used);
                 self.leases.insert(lease.id, RenewedLease { lease, due, waiting: Vec::new() });
             }
             RenewerCommand::Renew(id, waiter) => {

@@ -25,6 +25,9 @@ pub struct Credentials {
     current: Arc<Mutex<Current>>,
 }
 
+/// The value of an `authorization` header.
+pub(super) type Authorization = MetadataValue<Ascii>;
+
 #[derive(Default)]
 struct Current {
     value: Option<MetadataValue<Ascii>>,
@@ -55,7 +58,7 @@ impl Credentials {
 
     /// Returns the current value of the `authorization` header. If the token file can't be read,
     /// the previous value stays.
-    pub(super) fn authorization(&self) -> Option<MetadataValue<Ascii>> {
+    pub(super) fn authorization(&self) -> Option<Authorization> {
         let mut current = self.current.lock();
         if let Some(file) = &self.file
             && current.read_at.is_none_or(|read_at| read_at.elapsed() >= REREAD_PAUSE)

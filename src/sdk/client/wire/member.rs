@@ -4,23 +4,36 @@
 //! connections, with a limited number of calls on each. On a shared connection, long calls could
 //! delay a short call or a renewal in two ways: a server limits the streams per connection, and an
 //! unread stream uses up part of its connection's flow-control window.
+//!
+//! Large requests and reads have a connection too. On a narrow link, a renewal would otherwise wait
+//! behind their bytes.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::{FutureExt as _, StreamExt as _, future::BoxFuture};
 use parking_lot::Mutex;
 #[cfg(madsim)]
 use ringfence_probes::marks;
 use ringfence_proto::v1::{WatchCreate, WatchRequest, watch_client::WatchClient, watch_request};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    time::Instant,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, transport::Endpoint};
 
 use super::{
     address::Address,
-    dial::{self, Caller, Channel, Dialer},
+    dial::{self, Caller, Channel, Dialer, Lookup},
     links::{Links, OpenWatch},
     millis::millis,
+    progress::Progress,
     requests::{MESSAGE_BYTES_MAX, UnaryRequest},
 };
 
@@ -29,6 +42,14 @@ const LONG_CALLS_MAX: usize = 100;
 /// Keepalives detect a dead peer, even on an idle connection.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(3);
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// On the connection for large calls, a ping waits behind all uploads. There, the calls notice
+/// silence themselves.
+const BULK_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(300);
+/// A request of this size is an upload.
+const UPLOAD_BYTES_MIN: usize = 60 << 10;
+/// A member's timeout includes the time in which the request arrives, so it grows by the time that
+/// all open uploads take at this rate.
+const UPLOAD_BYTES_PER_SECOND_MIN: u32 = 16 << 10;
 /// The flow-control window of a long call. It is small compared with the connection's window, so
 /// that an unread stream stalls only itself.
 const LONG_WINDOW_BYTES: u32 = 128 * 1024;
@@ -43,6 +64,13 @@ const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 pub(crate) struct Member {
     /// Held during a liveness check, so that concurrent callers share its result.
     pub(crate) liveness_check: tokio::sync::Mutex<()>,
+    /// When the member last showed a majority to a slow call. Locked during that check.
+    pub(crate) confirmed: tokio::sync::Mutex<Option<Instant>>,
+    pub(crate) progress: Progress,
+    lookup: Lookup,
+    /// The bytes of the unanswered uploads.
+    uploads: AtomicUsize,
+    bulk: Mutex<Option<Channel>>,
     address: Address,
     dialer: Dialer,
     links: Links,
@@ -67,10 +95,16 @@ pub(crate) struct LongCall {
 impl Member {
     /// Creates the connections to a member. Must be called within the runtime.
     pub(super) fn new(address: Address, dialer: Dialer) -> Self {
-        let short = connect(&dialer, &address, SHORT_WINDOW_BYTES);
+        let progress = Progress::default();
+        let short = dialer.channel(endpoint(&address, SHORT_WINDOW_BYTES), &progress);
         Self {
             liveness_check: tokio::sync::Mutex::default(),
-            links: Links::new(&dialer, &address),
+            links: Links::new(&dialer, &address, &progress),
+            confirmed: tokio::sync::Mutex::default(),
+            progress,
+            lookup: Lookup::begin(&address),
+            uploads: AtomicUsize::new(0),
+            bulk: Mutex::default(),
             address,
             dialer,
             short,
@@ -80,6 +114,28 @@ impl Member {
 
     pub(crate) fn address(&self) -> &Address {
         &self.address
+    }
+
+    /// Whether the first lookup of the member's name is still running.
+    pub(crate) fn awaits_lookup(&self) -> bool {
+        self.lookup.is_running()
+    }
+
+    pub(crate) fn has_uploads(&self) -> bool {
+        self.uploads.load(Ordering::Relaxed) > 0
+    }
+
+    /// Makes later large calls use a new connection, since the present one may be dead.
+    pub(crate) fn note_silence(&self) {
+        *self.bulk.lock() = None;
+    }
+
+    fn bulk(&self) -> Channel {
+        let connect = || {
+            let endpoint = endpoint(&self.address, SHORT_WINDOW_BYTES).keep_alive_timeout(BULK_KEEPALIVE_TIMEOUT);
+            self.dialer.channel(endpoint, &self.progress)
+        };
+        self.bulk.lock().get_or_insert_with(connect).clone()
     }
 
     /// Makes a short call, on a link if possible. Dropping the future cancels the call at the
@@ -94,10 +150,19 @@ impl Member {
             let answer = self.links.ask(&request, Some(timeout)).await;
             #[cfg(madsim)]
             dial::took(answer.is_some(), [marks::CALL_ON_LINK, marks::CALL_OVER_GRPC]);
+            let bytes = request.encoded_len();
             if let Some(answer) = answer {
-                return answer;
+                // The requests that wait behind this one on the link have moved up.
+                return answer.inspect(|_| self.progress.moved(bytes));
             }
-            let over_grpc = |request, caller| over_grpc(self.short.clone(), request, Some(timeout), caller);
+            let upload = (bytes >= UPLOAD_BYTES_MIN).then(|| Upload::begin(&self.uploads, bytes));
+            let (channel, timeout) = if upload.is_some() || Q::reads_much() {
+                let ahead = self.uploads.load(Ordering::Relaxed) as u64;
+                (self.bulk(), timeout + Duration::from_secs(ahead) / UPLOAD_BYTES_PER_SECOND_MIN)
+            } else {
+                (self.short.clone(), timeout)
+            };
+            let over_grpc = |request, caller| over_grpc(channel.clone(), request, Some(timeout), caller);
             dial::send(&self.address, request, over_grpc).await
         };
         asked.boxed()
@@ -156,9 +221,28 @@ impl Member {
                     return LongCall { channel: channel.clone(), _permit: permit };
                 }
             }
-            let channel = connect(&self.dialer, &self.address, LONG_WINDOW_BYTES);
+            let channel = self.dialer.channel(endpoint(&self.address, LONG_WINDOW_BYTES), &self.progress);
             connections.push(SharedConnection { channel, slots: Arc::new(Semaphore::new(LONG_CALLS_MAX)) });
         }
+    }
+}
+
+/// Counts a request among a member's uploads until it is dropped.
+struct Upload<'a> {
+    total: &'a AtomicUsize,
+    bytes: usize,
+}
+
+impl<'a> Upload<'a> {
+    fn begin(total: &'a AtomicUsize, bytes: usize) -> Self {
+        total.fetch_add(bytes, Ordering::Relaxed);
+        Self { total, bytes }
+    }
+}
+
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -175,13 +259,12 @@ async fn over_grpc<Q: UnaryRequest>(
     Q::over_grpc(channel, caller.sign(request)).await.map(Response::into_inner)
 }
 
-fn connect(dialer: &Dialer, address: &Address, window: u32) -> Channel {
-    let endpoint = Endpoint::from(address.uri().clone())
+fn endpoint(address: &Address, window: u32) -> Endpoint {
+    Endpoint::from(address.uri().clone())
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(window)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    dialer.channel(endpoint)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
 }

@@ -19,6 +19,7 @@ mod links;
 mod member;
 mod millis;
 mod pool;
+mod progress;
 mod requests;
 mod traces;
 
@@ -32,5 +33,6 @@ pub(crate) use links::is_unsent;
 pub(crate) use member::{LongCall, Member};
 pub(crate) use millis::millis;
 pub(crate) use pool::Pool;
+pub(crate) use progress::Progress;
 pub(crate) use requests::{Answers, MESSAGE_BYTES_MAX, UnaryRequest};
 pub(crate) use traces::Traces;

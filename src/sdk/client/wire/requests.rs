@@ -20,8 +20,16 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 pub(crate) type Answers<T> = BoxStream<'static, Result<T, Status>>;
 
 /// A request that has one answer.
-pub(crate) trait UnaryRequest: Clone + Send + Sync + 'static {
+pub(crate) trait UnaryRequest: prost::Message + Clone + Send + Sync + 'static {
     type Answer: HasHeader + Send + 'static;
+
+    /// The name of the gRPC method, in snake case.
+    const METHOD: &'static str;
+
+    /// Whether the call is a read whose answer may have megabytes.
+    fn reads_much() -> bool {
+        matches!(Self::METHOD, "range" | "history" | "list" | "describe")
+    }
 
     fn over_grpc(
         channel: Channel,
@@ -50,6 +58,8 @@ macro_rules! unary {
         $([$call:ident -> $answer:ident $(if $fits:ident)?])?;)*) => {
         $(impl UnaryRequest for v1::$request {
             type Answer = v1::$response;
+
+            const METHOD: &'static str = stringify!($method);
 
             async fn over_grpc(channel: Channel, request: Request<Self>) -> Result<Response<v1::$response>, Status> {
                 let mut client = $client::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);

@@ -11,7 +11,7 @@ use ringfence_probes::{
 pub(crate) use tonic::transport::Channel;
 use tonic::{Code, Request, Status, transport::Endpoint};
 
-use super::{address::Address, credentials::Credentials, traces::Traces};
+use super::{address::Address, credentials::Credentials, progress::Progress, traces::Traces};
 
 /// The simulation has no TLS, so this type has no values.
 #[derive(Clone, Debug)]
@@ -46,13 +46,31 @@ impl Dialer {
         "http"
     }
 
-    pub(crate) fn channel(&self, endpoint: Endpoint) -> Channel {
+    pub(super) fn credentials(&self) -> Option<Credentials> {
+        None
+    }
+
+    pub(crate) fn channel(&self, endpoint: Endpoint, _progress: &Progress) -> Channel {
         endpoint.connect_timeout(self.connect_timeout).connect_lazy()
     }
 
-    pub(crate) fn port(&self, address: &Address, answer_timeout: Duration) -> Option<Port> {
+    pub(crate) fn port(&self, address: &Address, answer_timeout: Duration, _progress: &Progress) -> Port {
         let connect_timeout = self.connect_timeout;
-        Some(Port { address: address.authority(), connect_timeout, answer_timeout, silence_max: None })
+        Port { address: address.authority(), connect_timeout, answer_timeout, silence_max: None }
+    }
+}
+
+/// The simulation has no names to look up.
+#[derive(Debug)]
+pub(super) struct Lookup;
+
+impl Lookup {
+    pub(super) fn begin(_address: &Address) -> Self {
+        Self
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        false
     }
 }
 

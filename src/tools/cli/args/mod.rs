@@ -117,9 +117,10 @@ pub struct Global {
     /// Print results as JSON, one object a line, and errors as JSON on standard error.
     #[arg(long, global = true)]
     pub json: bool,
-    /// Timeout for one request, including retries. Waiting for a lock or for events isn't counted.
-    #[arg(long, global = true, value_name = "DURATION", default_value = "10s", value_parser = positive_duration)]
-    pub timeout: Duration,
+    /// Timeout for one request, including retries. Waiting for a lock or for events isn't counted
+    /// [default: 10s, and longer while a transfer progresses].
+    #[arg(long, global = true, value_name = "DURATION", value_parser = positive_duration)]
+    pub timeout: Option<Duration>,
 }
 
 fn members(text: &str) -> Result<Endpoints, String> {

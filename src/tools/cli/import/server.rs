@@ -11,7 +11,7 @@ use ringfence_etcd_proto::etcdserverpb::lease_client::LeaseClient;
 use ringfence_etcd_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use ringfence_etcd_proto::etcdserverpb::watch_client::WatchClient;
 use ringfence_etcd_proto::etcdserverpb::{AuthenticateRequest, StatusRequest};
-use ringfence_tls::Connector;
+use ringfence_tls::{Connector, lookup};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::service::{Interceptor, interceptor};
@@ -191,9 +191,10 @@ impl Server {
             .connect_timeout(self.connect_timeout)
             .http2_keep_alive_interval(PING_PERIOD)
             .keep_alive_timeout(PING_TIMEOUT);
+        lookup::prepare(dialled.uri().host().unwrap_or_default()).await;
         let connection = match &self.tls {
             Some(connector) => dialled.connect_with_connector(connector.clone()).await,
-            None => dialled.connect().await,
+            None => dialled.connect_with_connector(lookup::plain_connector(self.connect_timeout)).await,
         };
         connection.map_err(wrong)
     }

@@ -282,7 +282,7 @@ async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
     let guard = client.lock("l").wait(Duration::from_secs(20)).acquire().await.unwrap();
     assert_eq!(fake.queue(b"l")[0].session_id, guard.session().id());
     let kept = format!("{:?}", guard.session().client());
-    assert!(kept.contains("deadline: 30s"), "the wait's bound doesn't stick: {kept}");
+    assert!(kept.contains("deadline: Some(30s)"), "the wait's bound doesn't stick: {kept}");
 }
 
 #[tokio::test]

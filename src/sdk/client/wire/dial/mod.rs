@@ -4,17 +4,18 @@
 
 mod tls;
 
-use std::{error::Error, future::Future, time::Duration};
+use std::{error::Error, future::Future, net::IpAddr, time::Duration};
 
 use ringfence_link::Port;
-use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, lookup};
+use ringfence_tls::{ConnectFailure, Connector, TLS_ALONE, Wrapping, lookup};
+use tokio::task::JoinHandle;
 use tonic::{
     Request, Status,
     service::{Interceptor, interceptor::InterceptedService},
     transport::{self, Endpoint},
 };
 
-use super::{address::Address, credentials::Credentials, failure::sources, traces::Traces};
+use super::{address::Address, credentials::Credentials, failure::sources, progress::Progress, traces::Traces};
 
 pub use tls::TlsOptions;
 
@@ -75,27 +76,56 @@ impl Dialer {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
+    pub(super) fn credentials(&self) -> Option<Credentials> {
+        self.credentials.clone()
+    }
+
     /// Creates a gRPC channel, which connects on first use and reconnects after a failure.
-    pub(crate) fn channel(&self, endpoint: Endpoint) -> Channel {
-        let endpoint = endpoint.connect_timeout(self.connect_timeout);
-        let channel = match &self.tls {
-            Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
-            None => endpoint.connect_with_connector_lazy(lookup::plain_connector(self.connect_timeout)),
+    pub(crate) fn channel(&self, endpoint: Endpoint, progress: &Progress) -> Channel {
+        let progress = progress.clone();
+        let channel = match self.connector(&progress) {
+            Some(connector) => {
+                endpoint.connect_with_connector_lazy(Wrapping { connector, wrap: move |wire| progress.meter(wire) })
+            }
+            None => endpoint.connect_timeout(self.connect_timeout).connect_with_connector_lazy(Wrapping {
+                connector: lookup::plain_connector(self.connect_timeout),
+                wrap: move |wire| progress.meter(wire),
+            }),
         };
         InterceptedService::new(channel, Signature(self.credentials.clone(), self.traces.clone()))
     }
 
-    /// The settings for dialling a link to this address. `None` if the client has a token, because
-    /// links authenticate only by certificate.
-    pub(crate) fn port(&self, address: &Address, answer_timeout: Duration) -> Option<Port> {
-        self.credentials.is_none().then(|| Port {
+    /// The settings for dialling a link to this address.
+    pub(crate) fn port(&self, address: &Address, answer_timeout: Duration, progress: &Progress) -> Port {
+        let steps = if self.tls.is_some() { 2 } else { 1 };
+        Port {
             address: address.authority(),
-            tls: self.tls.clone(),
-            connect_timeout: self.connect_timeout,
+            tls: self.connector(progress),
+            connect_timeout: self.connect_timeout.saturating_mul(steps),
             answer_timeout,
             // No silence limit here: the link's watchdog pings the member instead.
             silence_max: None,
-        })
+        }
+    }
+
+    fn connector(&self, progress: &Progress) -> Option<Connector> {
+        let progress = progress.clone();
+        Some(self.tls.clone()?.stepwise(self.connect_timeout, move || progress.note()))
+    }
+}
+
+/// The first lookup of a member's name, which runs ahead of any connection.
+#[derive(Debug)]
+pub(super) struct Lookup(Option<JoinHandle<()>>);
+
+impl Lookup {
+    pub(super) fn begin(address: &Address) -> Self {
+        let name = address.uri().host().filter(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().is_err());
+        Self(name.map(str::to_owned).map(|name| tokio::spawn(async move { lookup::prepare(&name).await })))
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.0.as_ref().is_some_and(|task| !task.is_finished())
     }
 }
 

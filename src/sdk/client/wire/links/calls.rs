@@ -23,7 +23,13 @@ use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
 use super::{opener::Opener, watchdog};
-use crate::wire::{failure::describe, millis::millis, requests::UnaryRequest, traces::Traces};
+use crate::wire::{
+    credentials::{Authorization, Credentials},
+    failure::describe,
+    millis::millis,
+    requests::UnaryRequest,
+    traces::Traces,
+};
 
 /// The error source that marks a request as unsent: it was still queued when its link broke.
 #[derive(Debug, thiserror::Error)]
@@ -43,12 +49,13 @@ const SENT_MAX: usize = 2048;
 pub(super) struct Multiplexer {
     opener: Arc<Opener>,
     traces: Traces,
+    credentials: Option<Credentials>,
     newest: Mutex<Option<Arc<CallStream>>>,
 }
 
 impl Multiplexer {
-    pub(super) fn new(opener: Arc<Opener>, traces: Traces) -> Self {
-        Self { opener, traces, newest: Mutex::default() }
+    pub(super) fn new(opener: Arc<Opener>, traces: Traces, credentials: Option<Credentials>) -> Self {
+        Self { opener, traces, credentials, newest: Mutex::default() }
     }
 
     /// Makes a call on the link; see [`Links::ask`](super::Links::ask).
@@ -83,6 +90,11 @@ impl Multiplexer {
     /// links. Must be called within the runtime.
     fn stream(&self) -> Option<Arc<CallStream>> {
         let mut newest = self.newest.lock();
+        let authorization = self.credentials.as_ref().and_then(Credentials::authorization);
+        // A link keeps the token of its handshake, so a renewed token needs a new link.
+        if let Some(outdated) = newest.take_if(|stream| stream.authorization != authorization) {
+            outdated.close();
+        }
         if let Some(stream) = &*newest
             && stream.queue.lock().end.is_none()
         {
@@ -91,7 +103,7 @@ impl Multiplexer {
         if !self.opener.has_links() {
             return None;
         }
-        let stream = Arc::new(CallStream::default());
+        let stream = Arc::new(CallStream { queue: Mutex::default(), authorization });
         tokio::spawn(serve(stream.clone(), self.opener.clone()));
         *newest = Some(stream.clone());
         Some(stream)
@@ -140,8 +152,9 @@ impl End {
 }
 
 /// The calls on one link, shared by the callers and the link's task.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct CallStream {
+    authorization: Option<Authorization>,
     queue: Mutex<Queue>,
 }
 

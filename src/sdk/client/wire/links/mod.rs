@@ -10,7 +10,7 @@ mod watchdog;
 use std::{sync::Arc, time::Duration};
 
 use futures::{FutureExt as _, StreamExt as _};
-use ringfence_link::{DialError, Kind, Port, Wire};
+use ringfence_link::{DialError, Kind, Port, Wire, preface};
 use ringfence_proto::v1::{WatchRequest, WatchResponse};
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,8 +18,10 @@ use tonic::Status;
 
 use super::{
     address::Address,
+    credentials::Credentials,
     dial::{self, Dialer},
     failure::sources,
+    progress::Progress,
     requests::{Answers, UnaryRequest},
 };
 use calls::{Multiplexer, Unsent};
@@ -49,11 +51,13 @@ pub(super) struct Links {
 }
 
 impl Links {
-    pub(super) fn new(dialer: &Dialer, address: &Address) -> Self {
-        let port = dialer.port(address, ANSWER_TIMEOUT);
-        let opener = Arc::new(Opener::new(move |kind| open(port.clone(), kind).boxed()));
+    pub(super) fn new(dialer: &Dialer, address: &Address, progress: &Progress) -> Self {
+        let port = dialer.port(address, ANSWER_TIMEOUT, progress);
+        let (credentials, progress) = (dialer.credentials(), progress.clone());
+        let opener =
+            Arc::new(Opener::new(move |kind| open(port.clone(), kind, credentials.clone(), progress.clone()).boxed()));
         Self {
-            calls: Multiplexer::new(opener.clone(), dialer.traces()),
+            calls: Multiplexer::new(opener.clone(), dialer.traces(), dialer.credentials()),
             opener,
             waits: Semaphore::new(WAITS_MAX),
             watches: Arc::new(Semaphore::new(WATCHES_MAX)),
@@ -101,10 +105,31 @@ impl Links {
 
 /// Opens the byte stream for a link of this kind. Returns `None` if the member appears not to
 /// support links, and an error if it is unreachable.
-async fn open(port: Option<Port>, kind: Kind) -> Result<Option<Box<dyn Wire>>, Status> {
-    let Some(port) = port else { return Ok(None) };
+async fn open(
+    port: Port,
+    kind: Kind,
+    credentials: Option<Credentials>,
+    progress: Progress,
+) -> Result<Option<Box<dyn Wire>>, Status> {
+    let authorization = credentials.as_ref().and_then(Credentials::authorization);
+    let token = authorization.as_ref().and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    let kind = match (token, kind) {
+        (None, _) => kind,
+        (Some(token), _) if token.len() > preface::TOKEN_BYTES_MAX => return Ok(None),
+        (Some(_), Kind::Watches) => Kind::WatchesWithToken,
+        (Some(_), _) => Kind::CallsWithToken,
+    };
     match ringfence_link::dial(&port, kind).await {
-        Ok(wire) => Ok(wire),
+        Ok(None) => Ok(None),
+        Ok(Some(mut wire)) => {
+            if let Some(token) = token
+                && preface::send_token(&mut wire, token).await.is_err()
+            {
+                return Ok(None);
+            }
+            progress.note();
+            Ok(Some(Box::new(progress.meter(wire))))
+        }
         Err(error @ DialError::Broken { .. }) => {
             tracing::debug!(%error, "no link");
             Ok(None)

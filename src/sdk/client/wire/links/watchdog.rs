@@ -13,7 +13,10 @@ use ringfence_link::{Frames, Wire};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Status;
 
-use crate::wire::requests::{Answers, MESSAGE_BYTES_MAX};
+use crate::wire::{
+    progress::Progress,
+    requests::{Answers, MESSAGE_BYTES_MAX},
+};
 
 /// The interval between pings. A member that fails to answer two pings in a row counts as dead.
 const PING_INTERVAL: Duration = Duration::from_secs(3);
@@ -26,7 +29,9 @@ where
     S: Stream<Item = Sent> + Send + Unpin + 'static,
     F: FnMut() + Send + Unpin + 'static,
 {
-    Watchdog::new(ringfence_link::carry(wire, Frames::new(MESSAGE_BYTES_MAX), messages), ask).boxed()
+    let progress = Progress::default();
+    let answers = ringfence_link::carry(progress.meter(wire), Frames::new(MESSAGE_BYTES_MAX), messages);
+    Watchdog::new(answers, ask, progress).boxed()
 }
 
 /// A stream of answers that ends with an error when the member is silent.
@@ -34,16 +39,18 @@ struct Watchdog<S, F> {
     answers: S,
     ask: F,
     ticks: Interval,
+    /// Shows that a large message is arriving, behind which the answers to pings wait.
+    progress: Progress,
     /// Pings sent since the last answer.
     unanswered: u32,
 }
 
 impl<S, F> Watchdog<S, F> {
-    fn new(answers: S, ask: F) -> Self {
+    fn new(answers: S, ask: F, progress: Progress) -> Self {
         let mut ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
         // If the stream wasn't polled for a while, missed ticks must not count against the member.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        Self { answers, ask, ticks, unanswered: 0 }
+        Self { answers, ask, ticks, progress, unanswered: 0 }
     }
 }
 
@@ -60,6 +67,9 @@ where
             return Poll::Ready(answer);
         }
         while self.ticks.poll_tick(context).is_ready() {
+            if self.progress.is_within(PING_INTERVAL) {
+                self.unanswered = 0;
+            }
             if self.unanswered == 2 {
                 return Poll::Ready(Some(Err(Status::unavailable("the member doesn't answer pings"))));
             }
@@ -87,7 +97,7 @@ mod tests {
                 member.send(Ok(left)).unwrap();
             }
         };
-        let mut answers = Watchdog::new(UnboundedReceiverStream::new(answers), answering);
+        let mut answers = Watchdog::new(UnboundedReceiverStream::new(answers), answering, Progress::default());
         for left in (0..5).rev() {
             assert_eq!(answers.next().await.unwrap().unwrap(), left);
         }
