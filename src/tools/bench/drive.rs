@@ -37,7 +37,7 @@ pub async fn drive<F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    let stage = Arc::new(Stage::new(Instant::now(), plan.warmup, plan.lasts, plan.rate));
+    let stage = Arc::new(Stage::new(Instant::now(), plan));
     let meters: Vec<Meter> = (0..plan.clients.clamp(1, HISTOGRAMS_MAX)).map(|_| Meter::new(stage.clone())).collect();
     let mut working = JoinSet::new();
     for number in 0..plan.clients {
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     fn plan(clients: usize, rate: Option<f64>) -> Plan {
-        Plan { clients, lasts: Duration::from_secs(4), warmup: Duration::from_secs(1), rate }
+        Plan { clients, lasts: Duration::from_secs(4), warmup: Duration::from_secs(1), rate, poisson_seed: None }
     }
 
     /// Whether two numbers agree to three significant digits.

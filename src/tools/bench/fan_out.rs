@@ -68,7 +68,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn writes_have_unique_numbers_and_watchers_stop_at_the_end() {
-        let plan = Plan { clients: 3, lasts: Duration::from_secs(1), warmup: Duration::ZERO, rate: Some(10.0) };
+        let plan = Plan {
+            clients: 3,
+            lasts: Duration::from_secs(1),
+            warmup: Duration::ZERO,
+            rate: Some(10.0),
+            poisson_seed: None,
+        };
         let (seen, written) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(BTreeSet::new())));
         let watch = |watcher: &'static str, _| {
             seen.lock().push(watcher);

@@ -5,11 +5,12 @@
 //! In a *closed loop*, each client begins its next operation when the previous operation ends. This
 //! mode measures throughput.
 //!
-//! At a fixed *rate*, operations are scheduled at equal intervals, and each latency is measured
-//! from the scheduled time. This mode measures how long users would wait, because a stall also
-//! counts against all operations that were scheduled during the stall. That avoids what Gil Tene
-//! calls *coordinated omission*.
+//! At a fixed *rate*, operations are scheduled at equal or at random intervals, and each latency is
+//! measured from the scheduled time. This mode measures how long users would wait, because a stall
+//! also counts against all operations that were scheduled during the stall. That avoids what Gil
+//! Tene calls *coordinated omission*.
 
+mod arrivals;
 mod drive;
 mod fan_out;
 mod meter;

@@ -1,17 +1,15 @@
 //! The meter, on which a worker records its operations.
 
-use std::{
-    fmt::Display,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
+
+use crate::{arrivals::Arrivals, plan::Plan};
+
+/// Tokio's timer rounds both a deadline and its own sleep up to whole milliseconds.
+const TIMER_LATE_MAX: Duration = Duration::from_millis(2);
 
 /// Creates a histogram for latencies in microseconds, with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
@@ -30,11 +28,10 @@ pub(crate) struct Stage {
     pub ends: Instant,
     /// The start of the warm-up.
     pub begins: Instant,
-    /// At a fixed rate, the interval between consecutive operations, counting the operations of all
-    /// workers.
-    pub distance: Option<Duration>,
-    /// The number of operations handed out at a fixed rate.
-    tickets: AtomicU64,
+    /// `None` in a closed loop.
+    arrivals: Option<Mutex<Arrivals>>,
+    /// Whether workers wake at the exact time. The timer alone would bunch independent arrivals.
+    exact: bool,
     pub failures: Mutex<Failures>,
 }
 
@@ -46,25 +43,22 @@ pub(crate) struct Failures {
 }
 
 impl Stage {
-    pub fn new(begins: Instant, warmup: Duration, lasts: Duration, rate: Option<f64>) -> Self {
-        let counts_from = begins + warmup;
+    pub fn new(begins: Instant, plan: &Plan) -> Self {
+        let counts_from = begins + plan.warmup;
         Self {
             counts_from,
-            ends: counts_from + lasts,
+            ends: counts_from + plan.lasts,
             begins,
-            distance: rate.map(|rate| Duration::from_secs_f64(1.0 / rate)),
-            tickets: AtomicU64::new(0),
+            arrivals: plan.rate.map(|rate| Mutex::new(Arrivals::new(rate, plan.poisson_seed))),
+            exact: plan.poisson_seed.is_some(),
             failures: Mutex::default(),
         }
     }
 
     /// The number of operations that were due in the measured time, but never began.
     pub fn left_out(&self) -> u64 {
-        let Some(distance) = self.distance else { return 0 };
-        let planned_until =
-            |moment: Instant| ((moment - self.begins).as_secs_f64() / distance.as_secs_f64()).ceil() as u64;
-        let begun = self.tickets.load(Ordering::Relaxed).max(planned_until(self.counts_from));
-        planned_until(self.ends).saturating_sub(begun)
+        let Some(arrivals) = &self.arrivals else { return 0 };
+        arrivals.lock().left(self.counts_from - self.begins, self.ends - self.begins)
     }
 }
 
@@ -89,20 +83,25 @@ impl Meter {
     /// operation.
     ///
     /// At a fixed rate, if the worker is behind schedule, this call returns at once, with a due
-    /// time in the past. Tokio's timer wakes workers up to a millisecond late, and the latencies
-    /// include that delay.
+    /// time in the past. At equal intervals, tokio's timer wakes workers about a millisecond late,
+    /// and the latencies include that delay.
     pub async fn next(&self) -> Option<Instant> {
         let stage = &self.stage;
-        let Some(distance) = stage.distance else {
+        let Some(arrivals) = &stage.arrivals else {
             let now = Instant::now();
             return (now < stage.ends).then_some(now);
         };
-        let ticket = stage.tickets.fetch_add(1, Ordering::Relaxed);
-        let moment = stage.begins + Duration::from_secs_f64(distance.as_secs_f64() * ticket as f64);
+        let moment = stage.begins + arrivals.lock().take();
         if moment >= stage.ends {
             return None;
         }
-        sleep_until(moment).await;
+        if stage.exact {
+            sleep_until(moment - TIMER_LATE_MAX).await;
+            // This fails only when the runtime shuts down.
+            tokio::task::spawn_blocking(move || std::thread::sleep(moment - Instant::now())).await.ok()?;
+        } else {
+            sleep_until(moment).await;
+        }
         Some(moment)
     }
 

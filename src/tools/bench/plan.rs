@@ -14,4 +14,7 @@ pub struct Plan {
     /// Operations per second of all workers together, finite and above zero. `None` runs a closed
     /// loop.
     pub rate: Option<f64>,
+    /// With a rate, makes operations arrive independently (a Poisson process) instead of at equal
+    /// intervals. Runs with the same seed have the same arrivals.
+    pub poisson_seed: Option<u64>,
 }

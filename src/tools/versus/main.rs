@@ -6,7 +6,7 @@ mod etcd;
 mod load;
 mod zookeeper;
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Result;
 use clap::{Parser, ValueEnum};
@@ -37,6 +37,9 @@ struct Arguments {
     /// Operations per second of all clients together [default: a closed loop].
     #[arg(long)]
     rate: Option<f64>,
+    /// Let operations arrive independently, at times that this seed decides.
+    #[arg(long, requires = "rate")]
+    poisson_seed: Option<u64>,
     #[arg(long, default_value_t = workload::WRITERS, value_parser = clap::value_parser!(u32).range(1..))]
     writers: u32,
     #[arg(long, default_value_t = workload::KEYS)]
@@ -46,6 +49,12 @@ struct Arguments {
     /// Don't delete the written keys.
     #[arg(long)]
     keep: bool,
+    /// etcd's client uses TLS with this CA, and logs in as the user `bench`.
+    #[arg(long)]
+    cacert: Option<PathBuf>,
+    /// Add that user and switch logins on, instead of running the workload.
+    #[arg(long, requires = "cacert")]
+    enable_logins: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -58,7 +67,13 @@ enum System {
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let clients = arguments.clients as usize;
-    let plan = Plan { clients, lasts: arguments.duration, warmup: arguments.warmup, rate: arguments.rate };
+    let plan = Plan {
+        clients,
+        lasts: arguments.duration,
+        warmup: arguments.warmup,
+        rate: arguments.rate,
+        poisson_seed: arguments.poisson_seed,
+    };
     let load = Load {
         keys: arguments.keys.max(1).into(),
         value: vec![b'v'; arguments.value_size as usize],
@@ -69,7 +84,12 @@ async fn main() -> Result<()> {
     let connections = arguments.connections.unwrap_or(arguments.clients.min(workload::CONNECTIONS_MAX)) as usize;
     let report = match arguments.system {
         System::Etcd => {
-            let pool = etcd::Pool::connect(&arguments.endpoints, connections, load).await?;
+            let tls = arguments.cacert.as_deref().map(etcd::logins::tls).transpose()?;
+            if arguments.enable_logins {
+                return etcd::logins::enable(&arguments.endpoints[0], tls).await;
+            }
+            let options = tls.map(etcd::logins::logged_in);
+            let pool = etcd::Pool::connect(&arguments.endpoints, options, connections, load).await?;
             etcd::run(&plan, arguments.workload, &pool, print_progress).await?
         }
         System::Zookeeper => {

@@ -28,7 +28,7 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     let connections = args.connections.unwrap_or(args.clients.min(workload::CONNECTIONS_MAX));
     let clients = (0..connections).map(|_| context.another_client()).collect::<Result<Vec<_>, _>>()?;
     let lasts = args.seconds.map_or(args.duration, Duration::from_secs);
-    let plan = Plan { clients: args.clients as usize, lasts, warmup: args.warmup, rate: args.rate };
+    let plan = Plan { clients: args.clients as usize, lasts, warmup: args.warmup, rate: args.rate, poisson_seed: None };
     let client = |number: usize| clients.get(number % clients.len()).unwrap_or(&context.client).clone();
     let show = |progress: &Progress| print_progress(context, args.workload, &plan, progress);
     // If the cluster has a problem, this first call reports it before the workload starts.

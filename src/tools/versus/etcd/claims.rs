@@ -11,7 +11,8 @@ use super::leases::Lease;
 /// covers only the wait.
 pub async fn locks(client: Client, own: bool, meter: Meter, number: usize) {
     let name = if own { format!("{PREFIX}locks/{number}") } else { format!("{PREFIX}lock") };
-    let mut lease = None;
+    // If this fails, the first operation tries again, and reports the failure.
+    let mut lease = Lease::grant(client.clone()).await.ok();
     while let Some(begun) = meter.next().await {
         if let Err(error) = lock(client.clone(), &name, own, &mut lease, begun, &meter).await {
             lease = None;

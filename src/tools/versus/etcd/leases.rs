@@ -9,7 +9,7 @@ use ringfence_bench::{
     Meter, Plan, Progress, Report, Workload, drive,
     workload::{CALLS_AT_ONCE, TTL},
 };
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::{sync::watch, task::JoinHandle, time::Instant};
 
 use super::pool::Pool;
 
@@ -21,6 +21,8 @@ const SAMPLE_PERIOD: Duration = Duration::from_secs(1);
 /// A lease that is renewed as long as this value lives.
 pub struct Lease {
     pub id: i64,
+    /// When the last acknowledged renewal was sent, or why the lease was lost.
+    renewed: watch::Receiver<Result<Instant, String>>,
     renewing: JoinHandle<()>,
 }
 
@@ -33,18 +35,20 @@ impl Lease {
         })
     }
 
-    async fn grant(client: Client) -> Result<Self, Error> {
-        let mut keep_alive = KeepAlive::grant(client).await?;
-        let id = keep_alive.id;
+    /// Grants a lease, and starts to renew it.
+    pub async fn grant(mut client: Client) -> Result<Self, Error> {
+        let id = client.lease_grant(i64::try_from(TTL.as_secs()).unwrap_or(i64::MAX), None).await?.id();
+        let mut sent = Instant::now();
+        let mut keep_alive = KeepAlive::open(client, id).await?;
+        let (report, renewed) = watch::channel(Ok(sent));
         let renewing = tokio::spawn(async move {
-            loop {
-                tokio::time::sleep(RENEWED_EVERY).await;
-                if keep_alive.renew().await.is_err() {
-                    return;
-                }
+            while report.borrow().is_ok() {
+                tokio::time::sleep_until(sent + RENEWED_EVERY).await;
+                sent = Instant::now();
+                let _ = report.send(keep_alive.renew().await.map(|()| sent));
             }
         });
-        Ok(Self { id, renewing })
+        Ok(Self { id, renewed, renewing })
     }
 
     /// Revokes the lease, if there is one.
@@ -62,18 +66,16 @@ impl Drop for Lease {
     }
 }
 
-/// A lease with its keep-alive stream.
+/// A lease's keep-alive stream.
 struct KeepAlive {
-    id: i64,
     keeper: LeaseKeeper,
     answers: LeaseKeepAliveStream,
 }
 
 impl KeepAlive {
-    async fn grant(mut client: Client) -> Result<Self, Error> {
-        let id = client.lease_grant(i64::try_from(TTL.as_secs()).unwrap_or(i64::MAX), None).await?.id();
+    async fn open(mut client: Client, id: i64) -> Result<Self, Error> {
         let (keeper, answers) = client.lease_keep_alive(id).await?;
-        Ok(Self { id, keeper, answers })
+        Ok(Self { keeper, answers })
     }
 
     /// Renews the lease, and waits for the acknowledgement.
@@ -87,29 +89,26 @@ impl KeepAlive {
     }
 }
 
-/// Grants a lease for each client, runs the workload, and revokes the leases.
+/// Grants a lease for each client, runs the workload, and revokes the leases. Each lease is renewed
+/// from its grant to its revocation, because granting many can take longer than their TTL.
 pub async fn run(plan: &Plan, workload: Workload, pool: &Pool, show: impl FnMut(&Progress)) -> Result<Report> {
-    let grant = |number| KeepAlive::grant(pool.client(number));
-    let leases: Vec<KeepAlive> = stream::iter(0..plan.clients).map(grant).buffered(CALLS_AT_ONCE).try_collect().await?;
-    let ids: Vec<i64> = leases.iter().map(|lease| lease.id).collect();
-    let mut leases = leases.into_iter();
-    let worker = |number, meter: Meter| {
-        let lease = leases.next();
-        async move {
-            match lease {
-                Some(lease) if workload == Workload::Hold => hold(lease, number, &meter).await,
-                Some(lease) => renew(lease, &meter).await,
-                None => {}
-            }
-        }
+    let grant = |number| Lease::grant(pool.client(number));
+    let leases: Vec<Lease> = stream::iter(0..plan.clients).map(grant).buffered(CALLS_AT_ONCE).try_collect().await?;
+    let report = if workload == Workload::Hold {
+        drive(plan, |number, meter| hold(leases[number].renewed.clone(), number, meter), show).await
+    } else {
+        drive(plan, |number, meter| renew(pool.client(number), leases[number].id, meter), show).await
     };
-    let report = drive(plan, worker, show).await;
-    let revoke = async |(number, id)| drop(pool.client(number).lease_revoke(id).await);
-    stream::iter(ids.into_iter().enumerate()).for_each_concurrent(CALLS_AT_ONCE, revoke).await;
+    let revoke = |(number, lease)| Lease::revoke(Some(lease), pool.client(number));
+    stream::iter(leases.into_iter().enumerate()).for_each_concurrent(CALLS_AT_ONCE, revoke).await;
     Ok(report)
 }
 
-async fn renew(mut lease: KeepAlive, meter: &Meter) {
+async fn renew(client: Client, id: i64, meter: Meter) {
+    let mut lease = match KeepAlive::open(client, id).await {
+        Ok(lease) => lease,
+        Err(error) => return fail(&meter, error.to_string()).await,
+    };
     while let Some(begun) = meter.next().await {
         let done = lease.renew().await;
         let lost = done.is_err();
@@ -120,25 +119,26 @@ async fn renew(mut lease: KeepAlive, meter: &Meter) {
     }
 }
 
-/// Renews the lease as an application would. Measures, each second, the age of the last
-/// acknowledged renewal.
-async fn hold(mut lease: KeepAlive, number: usize, meter: &Meter) {
+/// Measures, each second, the age of the last acknowledged renewal.
+async fn hold(renewed: watch::Receiver<Result<Instant, String>>, number: usize, meter: Meter) {
     // Stagger the clients' samples over the interval.
     let mut sample_at = Instant::now() + SAMPLE_PERIOD.mul_f64((number % 1000) as f64 / 1000.0);
-    let mut acknowledged = Instant::now();
     loop {
         tokio::time::sleep_until(sample_at).await;
         if meter.next().await.is_none() {
             return;
         }
         sample_at += SAMPLE_PERIOD;
-        meter.lasted(acknowledged.elapsed());
-        if acknowledged.elapsed() + SAMPLE_PERIOD > RENEWED_EVERY {
-            let sent = Instant::now();
-            if let Err(error) = lease.renew().await {
-                return meter.ended(sent, Err(error));
-            }
-            acknowledged = sent;
+        let last = renewed.borrow().clone();
+        match last {
+            Ok(sent) => meter.lasted(sent.elapsed()),
+            Err(error) => return fail(&meter, error).await,
         }
     }
+}
+
+/// Records a lost lease at the end of the run, so that a loss during the warm-up counts too.
+async fn fail(meter: &Meter, error: String) {
+    meter.over().await;
+    meter.ended(Instant::now(), Err(error));
 }

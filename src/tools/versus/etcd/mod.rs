@@ -2,6 +2,7 @@
 
 mod claims;
 mod leases;
+pub mod logins;
 mod pool;
 mod watching;
 

@@ -1,11 +1,14 @@
 //! The connections to etcd that a workload's clients share.
 
 use anyhow::{Context, Result};
-use etcd_client::Client;
+use etcd_client::{Client, ConnectOptions};
 use futures::stream::{self, StreamExt, TryStreamExt};
 use ringfence_bench::{Workload, workload::CALLS_AT_ONCE};
 
 use crate::load::Load;
+
+/// Each connection may log in, and servers limit the passwords that they check at once.
+const CONNECTS_AT_ONCE: usize = 9;
 
 /// The connections, which are spread evenly over the servers. Also holds the size of the workload.
 pub struct Pool {
@@ -15,12 +18,17 @@ pub struct Pool {
 
 impl Pool {
     /// Opens the connections, choosing the endpoints round-robin.
-    pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
-        let mut clients = Vec::new();
-        for number in 0..connections {
-            let endpoint = &endpoints[number % endpoints.len()];
-            clients.push(Client::connect([endpoint], None).await.with_context(|| format!("connect to {endpoint}"))?);
-        }
+    pub async fn connect(
+        endpoints: &[String],
+        options: Option<ConnectOptions>,
+        connections: usize,
+        load: Load,
+    ) -> Result<Self> {
+        let connect = async |endpoint: &String| {
+            Client::connect([endpoint], options.clone()).await.with_context(|| format!("connect to {endpoint}"))
+        };
+        let endpoints = stream::iter(endpoints.iter().cycle().take(connections));
+        let clients = endpoints.map(connect).buffered(CONNECTS_AT_ONCE).try_collect().await?;
         Ok(Self { connections: clients, load })
     }
 

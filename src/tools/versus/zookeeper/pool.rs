@@ -23,12 +23,12 @@ pub struct Pool {
 impl Pool {
     /// Opens the connections, choosing the endpoints round-robin.
     pub async fn connect(endpoints: &[String], connections: usize, load: Load) -> Result<Self> {
-        let mut clients = Vec::new();
-        for number in 0..connections {
-            let endpoint = &endpoints[number % endpoints.len()];
+        let connect = async |endpoint: &String| {
             let client = Client::connector().with_session_timeout(TTL).connect(endpoint).await;
-            clients.push(client.with_context(|| format!("connect to {endpoint}"))?);
-        }
+            client.with_context(|| format!("connect to {endpoint}"))
+        };
+        let endpoints = stream::iter(endpoints.iter().cycle().take(connections));
+        let clients = endpoints.map(connect).buffered(CALLS_AT_ONCE).try_collect().await?;
         Ok(Self { connections: clients, load })
     }
 
@@ -39,9 +39,8 @@ impl Pool {
     /// Creates the nodes and their parents, because ZooKeeper can write only to an existing node.
     pub async fn prepare(&self, workload: Workload) -> Result<()> {
         let client = self.client(0);
-        for directory in ["keys", "locks", "lock", "semaphore", "election"] {
-            client.mkdir(&path(directory), &PERSISTENT).await?;
-        }
+        let directories = ["keys", "locks", "lock", "semaphore", "election"].map(path);
+        futures::future::try_join_all(directories.iter().map(|directory| client.mkdir(directory, &PERSISTENT))).await?;
         let (own, keys) = match workload {
             Workload::Lock => (self.load.clients, 0),
             Workload::Handoff | Workload::Semaphore | Workload::Elect => (0, 0),
@@ -51,7 +50,13 @@ impl Pool {
         let keys = (0..keys).map(|number| (key(&self.load, number), self.load.value.clone()));
         let create = |(path, value): (String, Vec<u8>)| {
             let client = &client;
-            async move { client.create(&path, &value, &PERSISTENT).await.map(drop) }
+            async move {
+                match client.create(&path, &value, &PERSISTENT).await {
+                    // An earlier run has kept its nodes.
+                    Err(Error::NodeExists) => client.set_data(&path, &value, None).await.map(drop),
+                    other => other.map(drop),
+                }
+            }
         };
         let created = stream::iter(parents.chain(keys)).map(create).buffer_unordered(CALLS_AT_ONCE);
         created.try_for_each(async |()| Ok(())).await?;
@@ -63,11 +68,10 @@ impl Pool {
         let client = &self.client(0);
         for directory in ["keys", "locks", "lock", "semaphore", "election", ""] {
             let directory = path(directory);
-            for child in client.list_children(&directory).await? {
-                // These children have no children of their own, because all locks have been
-                // released.
-                absent(client.delete(&format!("{directory}/{child}"), None).await)?;
-            }
+            // These children have no children of their own, because all locks have been released.
+            let children = stream::iter(client.list_children(&directory).await?).map(Ok);
+            let delete = async |child: String| absent(client.delete(&format!("{directory}/{child}"), None).await);
+            children.try_for_each_concurrent(CALLS_AT_ONCE, delete).await?;
             absent(client.delete(&directory, None).await)?;
         }
         Ok(())
