@@ -4,19 +4,32 @@ import argparse
 import sys
 from pathlib import Path
 
-from . import curves, full_run, java_client, page, results, rounds, same_client, table, words
-from .measuring import disk_sync_ms
+from . import curves, distance, full_run, java_client, page, results, rounds, same_client, table, words
+from .measuring import Failed, disk_sync_ms
 from .publish import DOCUMENT, publish
 from .systems import SYSTEMS
 from .systems.common import HOME, NotReady, end_in_order
+from .systems.setting import SETTINGS
 
 RESULTS, PAGE = HOME / "results.json", HOME / "page.html"
+
+
+def names_of(known):
+    def parse(text: str) -> list[str]:
+        names = [name.strip().lower() for name in text.split(",")]
+        if unknown := [name for name in names if name not in known]:
+            raise argparse.ArgumentTypeError(f"{unknown[0]!r} isn't one of {', '.join(known)}")
+        return names
+
+    return parse
 
 
 def arguments():
     parser = argparse.ArgumentParser(prog="scripts/bench", add_help=False)
     parser.add_argument("--peers")
     parser.add_argument("--workloads")
+    parser.add_argument("--setting", type=names_of(SETTINGS))
+    parser.add_argument("--rows", type=names_of(distance.ROWS))
     parser.add_argument("--clients", type=int, default=rounds.CLIENTS)
     parser.add_argument("--rounds", type=int)
     parser.add_argument("--seconds", type=int)
@@ -36,9 +49,16 @@ def arguments():
     given = parser.parse_args(sys.argv[3:])
     if given.java_client and (given.same_client or given.curves or given.workloads):
         parser.error("--java-client can't be combined with --same-client, --curves or --workloads")
+    if given.setting and (given.java_client or given.same_client or given.curves or given.workloads or given.clients != rounds.CLIENTS):
+        parser.error("--setting has its own workloads and clients; choose among them with --rows")
+    if given.rows and not given.setting:
+        parser.error("--rows needs --setting")
+    if "tls-own" in (given.rows or []) and given.setting != ["machine"]:
+        parser.error("tls-own needs --setting machine, because Ringfence's client would reach the leader without delay")
+    given.own_rounds = given.rounds or 1
     given.programs, given.versus = Path(sys.argv[1]), Path(sys.argv[2])
     given.rounds = given.rounds or (1 if given.quick else 3)
-    chosen = given.files or given.peers or given.workloads or given.same_client or given.java_client or given.curves
+    chosen = given.files or given.setting or given.peers or given.workloads or given.same_client or given.java_client or given.curves
     given.full = given.publish and not chosen and given.clients == rounds.CLIENTS
     if (given.resume or given.parts) and not given.full:
         parser.error("--resume and --parts need --publish, and no other option that chooses what to measure")
@@ -47,7 +67,7 @@ def arguments():
     if not all(prefix and any(name.startswith(prefix) for name in given.parts) for prefix in prefixes):
         parser.error(f"parts are {', '.join(full_run.PARTS)}")
     if not given.full:
-        given.seconds = given.seconds or (3 if given.quick else 10)
+        given.seconds = given.seconds or (3 if given.quick or given.setting else 10)
     given.peers = given.peers or "etcd,zookeeper"
     given.minutes = given.minutes or given.hours * 60
     if given.same_client:
@@ -76,12 +96,17 @@ def measure(given):
         results.save({**found, "versions": run["versions"], "java_client": run}, given.json)
         return
     found["versions"] = {name: SYSTEMS[name](given.programs, given.versus).version() for name in given.names}
-    found |= {"workloads": {}, "rounds": {}, "curves": {}, "same_client": {}}
+    found |= {"workloads": {}, "rounds": {}, "curves": {}, "same_client": {}, "distance": {}}
     print(f"A sync of this disk takes {sync_ms:.2f} ms.", file=sys.stderr)
     if given.curves:
         del found["settings"]
         for name in given.curves:
             found["curves"][name] = curves.measure(name, given.names, given.programs, given.versus, given.minutes)
+            results.save(found, given.json)
+    elif given.setting:
+        timing = (given.rounds, given.seconds)
+        for name in given.setting:
+            found["distance"][name] = distance.measure(given, name, timing, timing)
             results.save(found, given.json)
     elif given.same_client:
         found["same_client"] = same_client.measure(given, given.cases, given.seconds)
@@ -103,7 +128,7 @@ def main():
             succeeded = full_run.measure(given)
         elif not given.files:
             measure(given)
-    except NotReady as error:
+    except (NotReady, Failed) as error:
         raise SystemExit(str(error))
     everything = results.joined(given.files.split(",") if given.files else [given.json])
     if given.note is not None:
@@ -114,9 +139,11 @@ def main():
         print("Both asked by etcd's client in Rust:\n" + table.workloads(everything["same_client"]["workloads"]))
     if everything["java_client"]:
         print(table.java_client(everything["java_client"]))
+    if everything["distance"]:
+        print(table.distance(everything["distance"]))
     if everything["curves"]:
         print(table.curves(everything["curves"]))
-    print("\n" + table.targets(everything))
+    print("\n" + table.targets(everything, only_measured=bool(given.setting)))
     given.page.parent.mkdir(parents=True, exist_ok=True)
     given.page.write_text(page.html(everything))
     print(f"\nThe page is {given.page}.", file=sys.stderr)

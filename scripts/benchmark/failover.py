@@ -13,7 +13,7 @@ from .systems.common import NotReady, end_in_order, until
 
 NODES = 3
 # As in the example that does the same on Ringfence: before each time everything goes its way again, and then it is watched.
-CALM_S, LOOK_S = 2, 8
+CALM_S, LOOK_S, BRIEF_LOOK_S = 2, 8, 4
 KINDS = [("write_ms", "write"), ("grant_ms", "lock granted"), ("event_ms", "change seen")]
 
 
@@ -54,19 +54,19 @@ def leader(system):
     return found[-1]
 
 
-def one(system, clients):
+def one(system, clients, look_s):
     """Kills who leads, and gives the longest times without anything, and who leads then."""
     led = leader(system)
     clients.say("clear")
     system.processes.kill(led)
-    time.sleep(LOOK_S)
+    time.sleep(look_s)
     took = clients.told()
     system.processes.begin(led, None)
     until(f"{TITLES[system.name]}'s {led}", lambda: system.serves(led))
     return {"leader": led, **took}, leader(system)
 
 
-def measure(name, times, tight, versus, as_json):
+def measure(name, times, tight, versus, as_json, look_s):
     system = SYSTEMS[name](None, versus)
     settings = "tight" if tight else "default"
     took, moved = [], 0
@@ -78,7 +78,7 @@ def measure(name, times, tight, versus, as_json):
             for number in range(1, times + 1):
                 time.sleep(CALM_S)
                 moved += leads not in (None, leader(system))
-                longest, leads = one(system, clients)
+                longest, leads = one(system, clients, look_s)
                 took.append(longest)
                 told = {"system": name, "settings": settings, "time": number, **took[-1]}
                 print(json.dumps(told) if as_json else line(number, took[-1]), flush=True)
@@ -110,13 +110,14 @@ def main():
     parser.add_argument("--times", type=int, required=True)
     parser.add_argument("--tight", action="store_true")
     parser.add_argument("--json", action="store_true")
+    parser.add_argument("--brief", action="store_true")
     given = parser.parse_args()
     end_in_order()
     for name in given.peers.split(","):
         if name not in SYSTEMS or name == "ringfence":
             parser.error(f"{name} isn't known; peers are etcd and zookeeper")
         try:
-            measure(name, given.times, given.tight, given.versus, given.json)
+            measure(name, given.times, given.tight, given.versus, given.json, BRIEF_LOOK_S if given.brief else LOOK_S)
         except NotReady as error:
             raise SystemExit(str(error))
         except Gone:

@@ -1,4 +1,4 @@
-"""`scripts/bench --publish`: measures everything on the published page, in one run of 30 minutes.
+"""`scripts/bench --publish`: measures everything on the published page, in one run of 17 minutes.
 
 The run saves its results after each part. A part that fails is listed on the page, and `--resume`
 measures it again.
@@ -20,23 +20,33 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from . import curves, java_client, results, same_client, turns
+from . import curves, distance, java_client, results, same_client, turns
+from .failover import BRIEF_LOOK_S
 from .measuring import disk_sync_ms
+from .rounds import Case
 from .systems import SYSTEMS
 from .systems.common import HOME
+from .warm import SharedZooKeeper
 
 Results = dict[str, Any]
 
-# The same-client comparisons have the targets, so they get the longer rounds.
-SAME_CLIENT_S, SAME_CLIENT_WARMUP_S = 3, 1
-OWN_CLIENTS_S, OWN_CLIENTS_WARMUP_S = 2, 0.5
+# The same-client comparisons have the targets, so only they get several rounds.
+ROUND_S, WARMUP_S = 2, 0.5
+SAME_CLIENT = ["put", "get", "lock", "handoff", "watch"]
+OWN_CLIENTS = [*SAME_CLIENT, "stale-get", "semaphore", "renew", "put:1"]
+# Tight loops have one round in each setting.
+LOOPS_S = 3
+ZOOKEEPER_WARMUP_S = 40
 GROWTH_S, GROWTH_WARMUP_S = 2, 1
-# Each failover takes 10 s, and the table has eight rows.
+# Every session is renewed twice in this time.
+HOLD_S = 7
+# etcd needs minutes to fill the last size of these curves.
+SHORTENED = ("keys", "sessions")
 FAILOVERS = 3
 # Uncounted points with the usual load, which warm up ZooKeeper's JVMs before a curve.
 ZOOKEEPER_WARMUP_SIZES = {"clients": [64] * 3, "values": [256] * 3}
-# The longest part takes seven minutes. One that hangs is stopped, so that the others still run.
-PART_S_MAX = 15 * 60
+# The longest part takes three minutes. One that hangs is stopped, so that the others still run.
+PART_S_MAX = 6 * 60
 
 
 class Skipped(Exception):
@@ -48,24 +58,28 @@ def all_systems(given: Namespace) -> list[Any]:
     return [system(given.programs, given.versus) for system in classes]
 
 
+def in_setting(name: str, given: Namespace) -> Results:
+    latency, loops = (given.rounds, given.seconds or ROUND_S), (1, given.seconds or LOOPS_S)
+    shared = given.zookeeper if name == "machine" else None
+    return {"distance": {name: distance.measure(given, name, latency, loops, shared)}}
+
+
 def with_etcds_client(given: Namespace) -> Results:
-    cases = [case for case in same_client.CASES if not case.connections]
-    seconds = given.seconds or SAME_CLIENT_S
-    return {"same_client": same_client.measure(given, cases, seconds, SAME_CLIENT_WARMUP_S)}
+    cases = [Case.of(text, given.clients) for text in SAME_CLIENT]
+    return {"same_client": same_client.measure(given, cases, given.seconds or ROUND_S, WARMUP_S)}
 
 
 def with_java_client(given: Namespace) -> Results:
-    seconds = given.seconds or SAME_CLIENT_S
-    return {
-        "java_client": java_client.measure(given.programs, given.clients, given.rounds, seconds)
-    }
+    seconds = given.seconds or ROUND_S
+    run = java_client.measure(given.programs, given.clients, given.rounds, seconds, given.zookeeper)
+    return {"java_client": run}
 
 
 def with_own_clients(given: Namespace) -> Results:
-    systems = all_systems(given)
-    cases = [case for case in given.cases if not case.connections]
-    seconds = given.seconds or OWN_CLIENTS_S
-    return {"workloads": turns.measure(systems, cases, given.rounds, seconds, OWN_CLIENTS_WARMUP_S)}
+    systems = [given.zookeeper if one.name == "zookeeper" else one for one in all_systems(given)]
+    cases = [Case.of(text, given.clients) for text in OWN_CLIENTS]
+    seconds = given.seconds or ROUND_S
+    return {"workloads": turns.measure(systems, cases, given.own_rounds, seconds, WARMUP_S)}
 
 
 def failover(system: str, flags: list[str], given: Namespace) -> Results:
@@ -83,7 +97,7 @@ def failover(system: str, flags: list[str], given: Namespace) -> Results:
         "TMPDIR": str(HOME.resolve()),
     }
     with subprocess.Popen(
-        [*command, "--json", *flags],
+        [*command, "--json", "--brief", *flags],
         env=environment,
         stdout=subprocess.PIPE,
         text=True,
@@ -102,23 +116,26 @@ def failover(system: str, flags: list[str], given: Namespace) -> Results:
 
 
 def growth(name: str, given: Namespace) -> Results:
-    """Measures a curve's first and last point. A quick run ends one size earlier."""
+    """Measures a curve's first point and a large one. A quick run ends one size earlier."""
     curve = curves.CURVES[name]
-    ends = [curve.sizes[0], curve.sizes[-2 if given.quick else -1]]
+    ends = [curve.sizes[0], curve.sizes[-1 - given.quick - (name in SHORTENED)]]
     timing = {"seconds": given.seconds or GROWTH_S, "warmup": GROWTH_WARMUP_S}
+    others = timing | curve.others | ({"seconds": HOLD_S} if name == "sessions" else {})
     systems = {}
     for system in curve.systems:
         warmup = ZOOKEEPER_WARMUP_SIZES[name] if system == "zookeeper" and not given.quick else []
-        short = replace(curve, sizes=warmup + ends, others=timing | curve.others)
+        short = replace(curve, sizes=warmup + ends, others=others)
         systems[system] = curves.points(short, system, given.programs, given.versus)[-2:]
     about = {"title": curve.title, "axis": curve.axis, "workloads": curve.workloads}
     return {"curves": {name: {**about, "systems": systems}}}
 
 
 PARTS: dict[str, Callable[[Namespace], Results]] = {
+    **{f"setting-{name}": partial(in_setting, name) for name in ("regions", "zones")},
     "same-client": with_etcds_client,
     "java-client": with_java_client,
     "own-clients": with_own_clients,
+    "setting-machine": partial(in_setting, "machine"),
     **{f"failover-{name}": partial(failover, name, []) for name in SYSTEMS},
     **{
         f"failover-{how}": partial(failover, "ringfence", [f"--{how}"])
@@ -127,10 +144,25 @@ PARTS: dict[str, Callable[[Namespace], Results]] = {
     **{f"failover-tight-{name}": partial(failover, name, ["--tight"]) for name in SYSTEMS},
     **{f"growth-{name}": partial(growth, name) for name in curves.CURVES if name != "work"},
 }
+# Only `--parts` runs these.
+EXTRA = [
+    *(f"failover-tight-{name}" for name in ("ringfence", "zookeeper")),
+    *(f"growth-{name}" for name in ("clients", "values", "nodes")),
+]
+SHARE_ZOOKEEPER = ("java-client", "own-clients", "setting-machine")
 
 
 def measure(given: Namespace) -> bool:
     """Measures the parts into the file `given.json`. Returns whether all of them succeeded."""
+    warmup_s = distance.ZOOKEEPER_QUICK_WARMUP_S if given.quick else ZOOKEEPER_WARMUP_S
+    given.zookeeper = SharedZooKeeper(given.versus, warmup_s)
+    try:
+        return measure_parts(given)
+    finally:
+        given.zookeeper.end()
+
+
+def measure_parts(given: Namespace) -> bool:
     found = resumed(given) if given.resume else begun(given)
     run, succeeded = found["run"], True
     if given.note is not None:
@@ -139,8 +171,10 @@ def measure(given: Namespace) -> bool:
     signal.signal(signal.SIGALRM, time_out)
     for name in given.parts or [name for name in PARTS if name in run["missing"]]:
         print(f"==> {name}", file=sys.stderr)
+        if name not in SHARE_ZOOKEEPER:
+            given.zookeeper.end()
         start = time.monotonic()
-        signal.alarm(PART_S_MAX * max(1, (given.seconds or 0) * given.rounds // 6))
+        signal.alarm(PART_S_MAX * max(1, (given.seconds or ROUND_S) * given.rounds // 6))
         try:
             measured = PARTS[name](given)
             for section, figures in measured.items():
@@ -151,6 +185,7 @@ def measure(given: Namespace) -> bool:
             problem = f"skipped, because {why}"
         except Exception as error:
             traceback.print_exc()
+            given.zookeeper.end()
             problem, succeeded = f"failed: {error}", False
         finally:
             signal.alarm(0)
@@ -175,7 +210,7 @@ def begun(given: Namespace) -> Results:
         "versions": versions,
         "settings": {
             "rounds": given.rounds,
-            "seconds": given.seconds or OWN_CLIENTS_S,
+            "seconds": given.seconds or ROUND_S,
             "shipped": given.programs.name == "shipped",
         },
         "run": {
@@ -183,8 +218,11 @@ def begun(given: Namespace) -> Results:
                 (given.programs / "ringfenced").read_bytes()
             ).hexdigest(),
             "growth_s": given.seconds or GROWTH_S,
+            "hold_s": HOLD_S,
+            "failover_s": BRIEF_LOOK_S,
+            "zookeeper_warmup_s": given.zookeeper.warmup_s,
             "quick": given.quick,
-            "missing": dict.fromkeys(PARTS, "not measured"),
+            "missing": {name: "not measured" for name in PARTS if name not in EXTRA},
             "took_s": {},
         },
     }
@@ -201,7 +239,7 @@ def resumed(given: Namespace) -> Results:
         return {**machine, **run, **of["versions"], **of["settings"]}
 
     saved: Results = results.read(given.json) if given.json.exists() else {}
-    if not saved.get("run"):
+    if not saved.get("run", {}).get("failover_s"):
         raise SystemExit(f"{given.json} holds no run of --publish to resume.")
     before, now = identity(saved), identity(begun(given))
     if changed := [f"{key} was {before[key]}" for key in before if before[key] != now[key]]:

@@ -21,6 +21,7 @@ from .systems.common import NotReady
 from .systems.jars import class_path
 from .systems.ringfence import Ringfence
 from .systems.zookeeper import QUIET, ZooKeeper
+from .warm import WarmZooKeeper
 
 WORKLOADS = ["put", "get", "lock", "handoff", "watch"]
 KEYS = 1000
@@ -28,6 +29,7 @@ KEYS = 1000
 SIZES = {"children": (100, 100_000), "watches": (100, 10_000)}
 # ZooKeeper's rounds that don't count, so that its JVMs can compile the hot code. Ringfence has one.
 WARMUP_ROUNDS = 6
+WARM_WARMUP_ROUNDS = 3
 PREPARED_WITHIN_S = 300
 
 Figures = dict[str, float]
@@ -106,14 +108,20 @@ def medians(measured: Rounds) -> dict[str, dict[str, Figures]]:
     }
 
 
-def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str, Any]:
-    """Returns the results' part `java_client`. A single round is a quick look, with cold JVMs."""
+def measure(
+    programs: Path, clients: int, rounds: int, seconds: int, warm: WarmZooKeeper | None = None
+) -> dict[str, Any]:
+    """Returns the results' part `java_client`. A single round is a quick look, with cold JVMs.
+
+    The published run brings a `warm` ZooKeeper, and has no time for `SIZES`.
+    """
     classes = class_path(Path(__file__).with_name("Load.java"))
-    ours, theirs = RingfenceAsZooKeeper(programs), ZooKeeper(programs, None, classes)
+    ours, theirs = RingfenceAsZooKeeper(programs), warm or ZooKeeper(programs, None, classes)
     systems: list[RingfenceAsZooKeeper | ZooKeeper] = [ours, theirs]
-    warmups = WARMUP_ROUNDS if rounds > 1 else 1
+    warmups = 1 if rounds == 1 else WARM_WARMUP_ROUNDS if warm else WARMUP_ROUNDS
+    sized = {} if warm else SIZES
     workloads: Rounds = {name: {ours.name: [], theirs.name: []} for name in WORKLOADS}
-    sizes: Rounds = {name: {str(size): [] for size in both} for name, both in SIZES.items()}
+    sizes: Rounds = {name: {str(size): [] for size in both} for name, both in sized.items()}
     with ExitStack() as running:
         for system in systems:
             running.callback(system.stop)
@@ -136,7 +144,7 @@ def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str
             systems.reverse()
         # These come last, since their nodes would count as memory of the workloads above.
         for turn in range(rounds):
-            for name, both in SIZES.items():
+            for name, both in sized.items():
                 for size in sorted(both, reverse=turn % 2 == 1):
                     sizes[name][str(size)].append(client.run(f"round {turn + 1}", ours, name, size))
     return {
@@ -145,7 +153,7 @@ def measure(programs: Path, clients: int, rounds: int, seconds: int) -> dict[str
             "clients": clients,
             "rounds": rounds,
             "seconds": seconds,
-            "warmup_s": warmups * len(WORKLOADS) * seconds,
+            "warmup_s": warmups * len(WORKLOADS) * seconds + (warm.warmup_s if warm else 0),
         },
         "workloads": medians(workloads),
         "sizes": medians(sizes),

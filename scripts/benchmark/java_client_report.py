@@ -37,11 +37,9 @@ def tables(run: dict[str, Any]) -> Iterator[tuple[str, list[str], list[list[str]
         for name, sizes in run["sizes"].items()
         for size, figures in sizes.items()
     ]
-    yield (
-        "Ringfence with small and large parents and sessions:",
-        ["Workload", *SPEED.values()],
-        rows,
-    )
+    if rows:
+        introduction = "Ringfence with small and large parents and sessions:"
+        yield introduction, ["Workload", *SPEED.values()], rows
 
 
 def method(run: dict[str, Any]) -> str:

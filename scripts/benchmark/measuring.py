@@ -79,12 +79,12 @@ def disk_sync_ms():
     return median(took)
 
 
-def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None, value_bytes=None, connections=None, writers=None, keep=False, each_second=None):
+def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None, value_bytes=None, connections=None, writers=None, keep=False, each_second=None, poisson_seed=None, command=None):
     """One run. Its result is that of the program, what the servers used between the moments when it began and ended to count, and as `stolen`
     the part of the processors' time that the machine's host kept back meanwhile."""
     warmup = min(2, seconds) if warmup is None else warmup
-    command = [*system.command(workload), "--clients", clients, "--duration", f"{seconds}s", "--warmup", f"{round(warmup * 1000)}ms"]
-    given = {"--rate": rate, "--keys": keys, "--value-size": value_bytes, "--connections": connections, "--writers": writers}
+    command = [*(command or system.command(workload)), "--clients", clients, "--duration", f"{seconds}s", "--warmup", f"{round(warmup * 1000)}ms"]
+    given = {"--rate": rate, "--keys": keys, "--value-size": value_bytes, "--connections": connections, "--writers": writers, "--poisson-seed": poisson_seed}
     for name, value in given.items():
         command += [name, value] if value is not None else []
     command += ["--keep"] if keep else []
@@ -116,6 +116,10 @@ def run(system, workload, *, clients, seconds, warmup=None, rate=None, keys=None
         listening.join()
     if process.returncode != 0 or not last or "workload" not in last:
         raise Failed(f"{system.name} {workload}: {complaints[0].strip() or 'no result in time'}")
+    if not rate and workload not in ("watch", "hold"):
+        # In a tight loop, an operation begins whenever one ends. The program's own rate includes
+        # the time until the last one has ended, which would punish a slow system in a short run.
+        done, last["ops_per_s"] = last["ops"], last["ops"] / seconds
     whole, stolen = (now - then for now, then in zip(machine_time(), begun))
     apart = {"stolen": stolen / max(1, whole), "proportional_mib": proportional(system.pids) / 2**20}
     return {**last, **servers(looks, max(1, done), seconds), **apart}

@@ -2,7 +2,7 @@
 
 from html import escape
 
-from . import java_client_report, words
+from . import distance_report, java_client_report, words
 from .charts import DARK, LIGHT, STYLE
 from .curves import STEADY
 from .pictures import of_curve, of_failover, of_workloads
@@ -50,6 +50,10 @@ def html(results):
 
 def sections(results):
     yield f"<h2>What is wanted</h2>\n{table(words.TARGET_HEAD, words.target_rows(results))}"
+    if settings := results["distance"]:
+        plot = distance_report.plot(settings)
+        yield f"<h2>{distance_report.TITLE}</h2>\n{plot.svg(alone=False) if plot else ''}"
+        yield from introduced(distance_report.tables(settings))
     if results["workloads"]:
         losses = list(words.lost(results))
         yield "<h2>Workloads</h2>\n"
@@ -58,9 +62,7 @@ def sections(results):
         yield table(words.WORKLOAD_HEAD, words.workload_rows(results))
     if results["java_client"]:
         yield f"<h2>{escape(java_client_report.TITLE)}</h2>\n"
-        for introduction, head, rows in java_client_report.tables(results["java_client"]):
-            plain = [[text.replace("**", "") for text in row] for row in rows]
-            yield f"<p>{escape(introduction)}</p>\n{table(head, plain)}"
+        yield from introduced(java_client_report.tables(results["java_client"]))
     waits = of_failover(results)
     if waits:
         yield "<h2>When the leader is lost</h2>\n" + "".join(chart.svg(alone=False) for chart in waits)
@@ -70,6 +72,12 @@ def sections(results):
         note = f"<p>{escape(words.steady())}</p>\n" if name == STEADY else ""
         charts = "".join(chart.svg(alone=False) for chart in of_curve(name, curve))
         yield f'<h3>{escape(curve["title"])}</h3>\n{note}<div class="row">{charts}</div>\n'
+
+
+def introduced(tables):
+    for introduction, head, rows in tables:
+        plain = [[text.replace("**", "") for text in row] for row in rows]
+        yield f"<p>{escape(introduction)}</p>\n{table(head, plain)}"
 
 
 def table(head, rows):

@@ -5,7 +5,8 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from . import comparison, java_client_report, results, words
+from . import comparison, distance_report, distance_targets, java_client_report, plain, results, words
+from .charts import Chart
 from .curves import HOLD_SECONDS
 from .failover import LOOK_S
 from .pictures import of_curve
@@ -20,6 +21,7 @@ SHOWN = ["clients-put-ops", "clients-get-ops", "keys-mixed-memory", "keys-mixed-
 
 def publish(everything: dict) -> None:
     """Writes them; pictures of before go."""
+    everything = plain.results(everything)
     shutil.rmtree(PICTURES, ignore_errors=True)
     PICTURES.mkdir(parents=True)
     results.save({part: of for part, of in everything.items() if part != "rounds"}, FIGURES)
@@ -59,6 +61,8 @@ def parts(everything: dict) -> Iterator[str]:
     yield "## Method"
     yield "\n".join(f"- {one}" for one in words.method(everything))
     yield "The best figures below are **bold**."
+    if everything["distance"]:
+        yield from distance(everything)
     if everything["same_client"]:
         yield "## With the same client"
         run = everything["same_client"]
@@ -87,7 +91,7 @@ def parts(everything: dict) -> Iterator[str]:
     if everything["failover"]:
         yield "## When the leader is lost"
         yield (
-            f"Median / longest interruption in ms, observed for {LOOK_S} s each time. The leader "
+            f"Median / longest interruption in ms, observed for {everything['run'].get('failover_s', LOOK_S)} s each time. The leader "
             "is killed unless stated; “partition” cuts it off from members, but not from clients. "
             "“Tight” means the shortest timeouts that cause no false elections on one machine."
         )
@@ -96,10 +100,10 @@ def parts(everything: dict) -> Iterator[str]:
     if rows:
         yield "## Growth"
         if everything["run"]:
+            cold = " ZooKeeper's JVMs have less time to warm up than above." if "ZooKeeper" in head else ""
             yield (
-                f"Each figure is one measurement of {everything['run']['growth_s']} s, or {HOLD_SECONDS} s for "
-                "`hold`, so small differences are noise. ZooKeeper's JVMs have less time to warm up "
-                "than above. `scripts/bench --curves` also measures the sizes between."
+                f"Each figure is one measurement of {everything['run']['growth_s']} s, or {everything['run'].get('hold_s', HOLD_SECONDS)} s for "
+                f"`hold`, so small differences are noise.{cold} `scripts/bench --curves` measures more sizes."
             )
         yield table(head, rows, labels=2)
         yield pictures(everything["curves"])
@@ -109,6 +113,28 @@ def parts(everything: dict) -> Iterator[str]:
         yield table(["Test", "Result"], others)
 
 
+def distance(everything: dict) -> Iterator[str]:
+    settings = everything["distance"]
+    yield f"## {distance_report.TITLE}"
+    if chart := distance_report.plot(settings):
+        yield picture(chart)
+    for introduction, head, rows in distance_report.tables(settings):
+        yield from (introduction, table(head, rows, labels=2))
+    yield distance_report.wins(settings)
+    yield "\n".join(f"- {one}" for one in distance_report.method(settings))
+    judged = [one for one in distance_targets.judge(everything) if one[-1] is not None]
+    if missed := [list(cells) for *cells, met in judged if not met]:
+        yield f"Ringfence misses {len(missed)} of its {len(judged)} targets for these settings:"
+        yield table(["Figure", "Target", "Measured"], missed)
+
+
+def picture(chart: Chart) -> str:
+    """Writes the chart to a file, and returns the line that shows it."""
+    file = PICTURES / f"{chart.name}.svg"
+    file.write_text(chart.svg(alone=True))
+    return f"![{chart.title}]({PICTURES.name}/{file.name})"
+
+
 def pictures(curves: dict) -> str:
     """Writes the charts in `SHOWN` to files, and returns the lines that show them."""
     lines = []
@@ -116,9 +142,7 @@ def pictures(curves: dict) -> str:
     curves = {name: curve for name, curve in curves.items() if len(curve["systems"].get("ringfence", [])) > 2}
     for chart in (chart for name, curve in curves.items() for chart in of_curve(name, curve)):
         if chart.name in SHOWN:
-            file = PICTURES / f"{chart.name}.svg"
-            file.write_text(chart.svg(alone=True))
-            lines.append(f"![{chart.title}]({PICTURES.name}/{file.name})")
+            lines.append(picture(chart))
     return "\n".join(lines)
 
 

@@ -3,28 +3,15 @@
 Both run all the time and take turns of some seconds, so that whatever else the machine does hits both alike."""
 
 from argparse import Namespace
-from pathlib import Path
 
 from . import turns
 from .rounds import CLIENTS, Case
-from .systems import Etcd, Ringfence
+from .systems import Etcd
+from .systems.as_etcd import RingfenceAsEtcd
 
 CASES = [Case(workload, CLIENTS) for workload in ("put", "get", "lock", "handoff", "elect", "watch")]
 # Most programs have one client for all of their tasks.
 CASES += [Case(workload, CLIENTS, connections=1) for workload in ("put", "get", "lock", "handoff")]
-
-
-class RingfenceAsEtcd(Ringfence):
-    """Asked as etcd is."""
-
-    workloads = Etcd.workloads
-
-    def __init__(self, programs: Path, versus: Path) -> None:
-        super().__init__(programs, versus)
-        self.versus = versus
-
-    def command(self, workload: str) -> list[str | Path]:
-        return [self.versus / "ringfence-versus", "etcd", workload, "--endpoints", self.endpoints]
 
 
 def measure(given: Namespace, cases: list[Case], seconds: int, warmup_s: float | None = None) -> dict:

@@ -1,5 +1,7 @@
 """What is printed."""
 
+from .distance import ROWS, floor_ms
+from .distance_report import delays, in_order
 from .systems import TITLES
 from .targets import judge
 
@@ -9,7 +11,7 @@ COLUMNS = [
 ]  # fmt: skip
 
 # Width of a workload's name.
-CASE = 32
+CASE = 42
 
 
 def ratios(ours, theirs):
@@ -28,6 +30,15 @@ def workloads(medians):
         for name, theirs in systems.items():
             if name != "ringfence" and "failed" not in ours and "failed" not in theirs:
                 lines.append(f"{'':<{CASE}}{'ratio':<11}" + ratio_row(ratios(ours, theirs)) + f"  to {TITLES[name]}")
+    return "\n".join(lines)
+
+
+def distance(settings: dict) -> str:
+    lines = []
+    for title, setting in in_order(settings).items():
+        rows = {ROWS[key]: systems for key, systems in setting["rows"].items()}
+        named = {one.title + (f", floor {floor_ms(setting, one):.2f} ms" if one.rate else ""): of for one, of in rows.items()}
+        lines += [f"{title}: {delays(setting)}", workloads(named)]
     return "\n".join(lines)
 
 
@@ -51,9 +62,9 @@ def ratio_row(ratio):
     return "".join(f"{'–':>{width}}" if value is None else f"{value:>{width}.2f}" for value, width in cells)
 
 
-def targets(results):
-    rows = judge(results)
-    width = max(len(row.what) for row in rows)
+def targets(results, only_measured=False):
+    rows = [row for row in judge(results) if row.met is not None or not only_measured]
+    width = max((len(row.what) for row in rows), default=0)
     return "\n".join(f"{row.what:<{width}}  {row.target:<15}{row.measured:>24}  {row.verdict()}" for row in rows)
 
 

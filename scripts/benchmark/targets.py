@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from statistics import median
 
-from . import client_targets
+from . import client_targets, distance_targets
 from .curves import WORK_RATE
 from .rounds import SAME_WORK_RATE
 
@@ -24,6 +24,7 @@ class Row:
 def judge(results):
     workloads, curves = results["workloads"], results["curves"]
     rows = [
+        *(Row(*verdict) for verdict in distance_targets.judge(results)),
         *(Row(*verdict) for verdict in client_targets.same_client(results)),
         *(Row(*verdict) for verdict in client_targets.one_client(results)),
         *by_java_client(results["java_client"]),

@@ -12,22 +12,18 @@ from .rounds import NODES, Case, attempt, medians, told
 def measure(
     systems: list[Any], cases: list[Case], rounds: int, seconds: int, warmup_s: float | None = None
 ) -> dict[str, Any]:
-    """Returns each case's medians by system. A system skips the workloads that it lacks.
-
-    Unless there is only one round, ZooKeeper first runs an uncounted one, to warm up its JVMs.
-    """
+    """Returns each case's medians by system. A system skips the workloads that it lacks."""
     found: dict[str, dict[str, list[Any]]] = {str(case): {} for case in cases}
     with ExitStack() as running:
         for system in systems:
             running.callback(system.stop)
             system.start(NODES)
-        for turn in range(0 if rounds > 1 else 1, rounds + 1):
-            title = f"round {turn} of {rounds}" if turn else "warm-up"
+        for turn in range(1, rounds + 1):
+            title = f"round {turn} of {rounds}"
             for case in cases:
                 for system in systems if turn % 2 else reversed(systems):
-                    if case.workload in system.workloads and (turn or system.name == "zookeeper"):
+                    if case.workload in system.workloads:
                         result = attempt(system, case, seconds, warmup_s)
                         print(f"{title}: {system.name} {case}: {told(result)}", file=sys.stderr)
-                        if turn:
-                            found[str(case)].setdefault(system.name, []).append(result)
+                        found[str(case)].setdefault(system.name, []).append(result)
     return dict(medians(found))

@@ -39,12 +39,14 @@ def rounds(results: dict) -> str:
     if not s or not results["workloads"]:
         return ""
     times = {figures["rounds"] for by_system in results["workloads"].values() for figures in by_system.values() if "rounds" in figures} or {s["rounds"]}
+    warmup_s = results["run"].get("zookeeper_warmup_s")
+    warm = f" ZooKeeper first warms up for at least {warmup_s} s." if warmup_s else ""
     if times == {1}:
-        return f"Figures are of one round of {s['seconds']} s."
+        return f"Figures are of one round of {s['seconds']} s, so small differences are noise.{warm}"
     many = f"{min(times)} to {max(times)}" if len(times) > 1 else str(*times)
     text = f"Figures are medians of {many} rounds of {s['seconds']} s each."
     if results["run"]:
-        return f"{text} ZooKeeper first runs one round that doesn't count."
+        return text + (warm or " ZooKeeper first runs one round that doesn't count.")
     return f"{text} Rounds with over {STOLEN_AT_MOST:.0%} CPU steal were repeated, except at a fixed rate."
 
 
@@ -79,6 +81,7 @@ def missing(results: dict) -> list[str]:
 def errors(results: dict) -> list[str]:
     """A line for each case in which operations failed."""
     cases = [*results["workloads"].items(), *results["same_client"].get("workloads", {}).items()]
+    cases += [(f"{name}, {row}", systems) for name, setting in results["distance"].items() for row, systems in setting["rows"].items()]
     for curve in results["curves"].values():
         for name, points in curve["systems"].items():
             cases += [(f"{one}, {point['size']} {curve['axis']}", {name: point[one]}) for point in points for one in curve["workloads"]]

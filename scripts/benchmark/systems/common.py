@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 HOME = Path(".ringfence/bench")
@@ -56,6 +57,8 @@ class Processes:
         self.home = HOME / name
         self.running = {}
         self.commands = {}
+        # Ends with the nodes.
+        self.helpers = ExitStack()
 
     def clear(self):
         shutil.rmtree(self.home, ignore_errors=True)
@@ -79,4 +82,5 @@ class Processes:
         for node in self.running:
             self.kill(node)
         self.running.clear()
+        self.helpers.close()
         shutil.rmtree(self.home, ignore_errors=True)

@@ -1,12 +1,16 @@
 """ZooKeeper with its sample's settings, which sync every write. From Maven Central."""
 
+from __future__ import annotations
+
 import os
 import re
 import socket
 import subprocess
+from pathlib import Path
 
 from .common import Processes, free_ports, until
 from .jars import class_path
+from .setting import MACHINE, Setting
 
 # As its own start script sets.
 HEAP = "-Xmx1000m"
@@ -18,19 +22,21 @@ class ZooKeeper:
     # Its client renews sessions by itself, each on a connection of its own.
     workloads = {"put", "get", "stale-get", "mixed", "lock", "handoff", "semaphore", "elect", "watch"}
 
-    def __init__(self, _programs, versus, jars=None):
+    def __init__(self, _programs: Path | None, versus: Path | None, jars: str | None = None, setting: Setting = MACHINE) -> None:
         self.jars = jars or os.environ.get("ZOOKEEPER_JAR") or class_path()
-        self.versus = versus
+        self.versus, self.setting = versus, setting
         self.processes = Processes("zookeeper")
         self.home = self.processes.home
 
-    def start(self, nodes, tight=False):
+    def start(self, nodes: int, tight: bool = False) -> None:
         """`tight`: followers wait for four fifths of a second, instead of ten, for a leader that is silent; one that is dead they notice at once."""
         self.processes.clear()
-        ports = free_ports(3 * nodes)
-        self.ports, peers, elections = ports[:nodes], ports[nodes : 2 * nodes], ports[2 * nodes :]
-        everybody = "".join(f"server.{i + 1}=127.0.0.1:{peers[i]}:{elections[i]}\n" for i in range(nodes))
+        ports = free_ports(4 * nodes)
+        self.ports, peers, elections = ports[0::4], ports[1::4], ports[2::4]
+        dialed = self.processes.helpers.enter_context(self.setting.links(peers, ports[3::4]))
         for i, port in enumerate(self.ports):
+            # A node listens on the port of its own line.
+            everybody = "".join(f"server.{j + 1}=127.0.0.1:{(peers if j == i else dialed)[j]}:{elections[j]}\n" for j in range(nodes))
             data = (self.home / f"n{i}").resolve()
             data.mkdir()
             (data / "myid").write_text(f"{i + 1}\n")
@@ -40,7 +46,7 @@ class ZooKeeper:
             settings += f"maxClientCnxns=0\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
             (self.home / f"n{i}.cfg").write_text(settings)
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
-            self.processes.begin(f"n{i}", ["java", HEAP, QUIET, "-cp", self.jars, main, str(self.home / f"n{i}.cfg")])
+            self.processes.begin(f"n{i}", [*self.setting.launcher(), "java", HEAP, QUIET, "-cp", self.jars, main, str(self.home / f"n{i}.cfg")])
         self.pids = self.processes.pids()
         self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         until("ZooKeeper", lambda: all("Mode: " in asked(port) for port in self.ports))
@@ -52,7 +58,7 @@ class ZooKeeper:
     def serves(self, node):
         return "Mode: " in asked(self.ports[int(node[1:])])
 
-    def stop(self):
+    def stop(self) -> None:
         self.processes.end()
 
     def command(self, workload):

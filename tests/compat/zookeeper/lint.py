@@ -16,10 +16,18 @@ BENCHMARK = ROOT / "scripts/benchmark"
 BENCHMARK_MODULES = [
     "client_targets",
     "compact",
+    "distance",
+    "distance_report",
+    "distance_targets",
     "full_run",
+    "plain",
+    "systems/as_etcd",
     "systems/as_zookeeper",
     "systems/jars",
+    "systems/setting",
+    "tests",
     "turns",
+    "warm",
 ]
 
 
@@ -49,6 +57,9 @@ def check_java() -> None:
 
 
 def check_c() -> None:
+    need("cc")
+    warnings = ["-Wall", "-Wextra", "-Werror", "-fsyntax-only"]
+    subprocess.run(["cc", *warnings, BENCHMARK / "delay.c"], check=True)
     install.c_program(HERE / "client.c")
 
 

@@ -21,6 +21,8 @@ pub struct Arguments {
     pub times: usize,
     pub tight: bool,
     pub json: bool,
+    /// Observe each failover for half as long.
+    pub brief: bool,
     /// If set, run a full load without faults for this many minutes, instead of measuring
     /// failovers.
     pub undisturbed: Option<u64>,
@@ -37,6 +39,7 @@ impl Arguments {
             times: TIMES,
             tight: false,
             json: false,
+            brief: false,
             undisturbed: None,
             name: format!("{:x}", std::process::id()),
             clean: false,
@@ -45,6 +48,7 @@ impl Arguments {
         while let Some(word) = words.next() {
             match (word.as_str(), word.parse()) {
                 ("--json", _) => read.json = true,
+                ("--brief", _) => read.brief = true,
                 ("--tight", _) => read.tight = true,
                 ("--stop", _) => ways.push(How::Stopped),
                 ("--partition", _) => ways.push(How::CutOff),

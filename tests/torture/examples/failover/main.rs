@@ -115,6 +115,7 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
     let clients = Clients::start(loss.cluster(), CLIENTS, REST).await?;
     let successes = &clients.successes;
     let disk = Disk::watch(loss.cluster().directory())?;
+    let observe_for = if arguments.brief { OBSERVE_FOR / 2 } else { OBSERVE_FOR };
     let mut all = [const { Vec::new() }; 3];
     for number in 1..=arguments.times {
         tokio::time::sleep(SETTLE_FOR).await;
@@ -122,7 +123,7 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
         successes.clear();
         let begun = Instant::now();
         loss.strike(leader).await?;
-        tokio::time::sleep_until((begun + OBSERVE_FOR).into()).await;
+        tokio::time::sleep_until((begun + observe_for).into()).await;
         let took = Kind::ALL.map(|(kind, _)| successes.longest_without(kind, begun));
         all.iter_mut().zip(took).for_each(|(all, pause)| all.push(pause.took));
         let written = begun + took[0].after;

@@ -1,0 +1,79 @@
+"""Tests the benchmark's delays, verdicts and page. `scripts/test --step bench` runs them."""
+
+import os
+import random
+import tempfile
+import threading
+import unittest
+from pathlib import Path
+from typing import Any
+from xml.etree import ElementTree
+
+from . import distance_targets, page, publish, results
+from .systems.setting import SETTINGS, Setting, delay_program
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def figures(p50_ms: float, p99_ms: float, ops_per_s: float = 180) -> dict[str, float]:
+    return {"p50_ms": p50_ms, "p99_ms": p99_ms, "ops_per_s": ops_per_s, "errors": 0}
+
+
+def in_regions(**rows: dict[str, Any]) -> dict[str, Any]:
+    setting = {"round_trip_ms": 30, "sync_ms": 1, "latency": [3, 2], "loops": [1, 3], "rows": rows}
+    return {part: {} for part in results.PARTS} | {"distance": {"regions": setting}}
+
+
+class Benchmark(unittest.TestCase):
+    def setUp(self) -> None:
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.addCleanup(os.chdir, ROOT)
+        os.chdir(directory.name)
+        delay_program.cache_clear()
+
+    def test_delays_are_never_shorter_than_stated(self) -> None:
+        self.assertGreaterEqual(SETTINGS["zones"].measured_round_trip_ms(), 2)
+        self.assertGreaterEqual(SETTINGS["zones"].measured_sync_ms(), 2)
+
+    def test_the_proxy_delivers_more_than_it_queues_and_then_the_end(self) -> None:
+        sent = random.Random(1).randbytes(24 << 20)
+        with Setting("far", round_trip_ms=400).connection() as (near, far):
+
+            def send() -> None:
+                with near:
+                    near.sendall(sent)
+
+            threading.Thread(target=send).start()
+            far.settimeout(120)
+            with far.makefile("rb") as received:
+                self.assertTrue(received.read() == sent)
+
+    def test_latencies_rates_and_failures_are_judged(self) -> None:
+        measured = in_regions(
+            put={"ringfence": figures(66, 79), "etcd": figures(65, 78)},
+            handoff={"ringfence": figures(1, 1, 17), "etcd": figures(1, 1, 6)},
+            puts={"ringfence": figures(1, 1, 1100), "etcd": figures(1, 1, 1000)},
+            large={"ringfence": figures(1, 1, 200) | {"errors": 1}, "etcd": figures(1, 1, 100)},
+            get={"ringfence": figures(31, 33)},
+        )
+        verdicts = [met for *_, met in distance_targets.judge(measured)]
+        self.assertEqual(verdicts, [True, False, False, True, False, None, None])
+
+    def test_the_page_has_the_floor_and_a_plot_but_no_error_text(self) -> None:
+        error = "etcd put: grpc request error: code 14"
+        measured = in_regions(put={"ringfence": figures(66, 69), "etcd": {"failed": error}})
+        measured["run"] = {"missing": {"setting-regions": error, "growth-keys": "failed: grpc"}}
+        publish.publish(measured)
+        document = publish.DOCUMENT.read_text()
+        self.assertIn("| 66 / 69 | \N{EN DASH} | 61 |", document)
+        self.assertIn("etcd didn't finish a run of `put`", document)
+        self.assertNotIn("grpc", document + publish.FIGURES.read_text())
+        plot = ElementTree.parse(publish.PICTURES / "latency.svg").getroot()
+        self.assertIn("66 / 69", plot.itertext())
+
+    def test_the_published_figures_give_the_published_page(self) -> None:
+        measured = results.joined([ROOT / publish.FIGURES])
+        publish.publish(measured)
+        self.assertEqual(publish.DOCUMENT.read_text(), (ROOT / publish.DOCUMENT).read_text())
+        self.assertIn("<svg", page.html(measured))

@@ -1,0 +1,40 @@
+"""Warms ZooKeeper up. Its JVMs are slow until they have compiled the hot code."""
+
+import sys
+from pathlib import Path
+
+from .measuring import run
+from .systems.setting import MACHINE, Setting
+from .systems.zookeeper import ZooKeeper
+
+# Workloads with their clients. So many clients keep the servers busy at any distance.
+LOADS = [("put", 512), ("get", 512), ("lock", 256), ("handoff", 9), ("mixed", 512)]
+
+
+class WarmZooKeeper(ZooKeeper):
+    """Its start includes the warm-up."""
+
+    def __init__(self, versus: Path, warmup_s: int, setting: Setting = MACHINE) -> None:
+        super().__init__(None, versus, setting=setting)
+        self.warmup_s = warmup_s
+
+    def start(self, nodes: int, tight: bool = False) -> None:
+        super().start(nodes, tight)
+        print(f"ZooKeeper warms up for {self.warmup_s} s.", file=sys.stderr)
+        seconds = self.warmup_s // len(LOADS)
+        for workload, clients in LOADS:
+            run(self, workload, clients=clients, seconds=seconds, warmup=0, keep=True)
+
+
+class SharedZooKeeper(WarmZooKeeper):
+    """Runs until `end`, so that several parts of a run share one warm-up."""
+
+    def start(self, nodes: int, tight: bool = False) -> None:
+        if not self.processes.running:
+            super().start(nodes, tight)
+
+    def stop(self) -> None:
+        """Leaves the servers to the next part."""
+
+    def end(self) -> None:
+        super().stop()
