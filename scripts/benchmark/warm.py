@@ -1,14 +1,16 @@
 """Warms ZooKeeper up. Its JVMs are slow until they have compiled the hot code."""
 
 import sys
+import time
 from pathlib import Path
 
-from .measuring import run
+from .measuring import run, used
 from .systems.setting import MACHINE, Setting
 from .systems.zookeeper import ZooKeeper
 
 # Workloads with their clients. So many clients keep the servers busy at any distance.
 LOADS = [("put", 512), ("get", 512), ("lock", 256), ("handoff", 9), ("mixed", 512)]
+IDLE_CORES, IDLE_WITHIN_S = 0.1, 10
 
 
 class WarmZooKeeper(ZooKeeper):
@@ -24,6 +26,12 @@ class WarmZooKeeper(ZooKeeper):
         seconds = self.warmup_s // len(LOADS)
         for workload, clients in LOADS:
             run(self, workload, clients=clients, seconds=seconds, warmup=0, keep=True)
+        # The compilers may still have a queue, and would take CPU time from the next system.
+        for _ in range(IDLE_WITHIN_S):
+            before = used(self.pids)[0]
+            time.sleep(1)
+            if used(self.pids)[0] - before < IDLE_CORES:
+                break
 
 
 class SharedZooKeeper(WarmZooKeeper):

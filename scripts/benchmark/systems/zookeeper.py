@@ -43,7 +43,7 @@ class ZooKeeper:
             settings = "tickTime=200\ninitLimit=50\nsyncLimit=4\n" if tight else "tickTime=2000\ninitLimit=10\nsyncLimit=5\n"
             settings += f"maxSessionTimeout=40000\ndataDir={data}\nclientPort={port}\nclientPortAddress=127.0.0.1\n"
             # All clients come from one address here, and nobody looks at the pages of its administrator.
-            settings += f"maxClientCnxns=0\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
+            settings += f"maxClientCnxns=0\nclientPortListenBacklog=1024\nadmin.enableServer=false\n{everybody if nodes > 1 else ''}"
             (self.home / f"n{i}.cfg").write_text(settings)
             main = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
             self.processes.begin(f"n{i}", [*self.setting.launcher(), "java", HEAP, QUIET, "-cp", self.jars, main, str(self.home / f"n{i}.cfg")])
