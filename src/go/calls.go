@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	pb "ringfence/ringfencepb"
 )
@@ -92,6 +93,9 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route
 		if ctx.Err() == nil && via.ctx.Err() == nil {
 			problem = via.address + ": " + refused.Message
 			c.router.doubts.raise()
+			if end, ok := ctx.Value(retriesEnd{}).(time.Time); ok && time.Now().After(end) {
+				return fmt.Errorf("%w: %s", errTimeout, problem)
+			}
 			pause(ctx, failures)
 		}
 	}
@@ -110,7 +114,15 @@ func (c *Client) whyEnded(ctx context.Context, problem string) error {
 type response interface{ GetHeader() *pb.ResponseHeader }
 
 func (r *route) invoke(ctx context.Context, method string, request any, reply response) error {
-	if err := r.conn.Invoke(ctx, method, request, reply); err != nil {
+	if message, ok := request.(proto.Message); ok && proto.Size(message) >= uploadBytesMin {
+		r.traffic.uploads.Add(1)
+		defer r.traffic.uploads.Add(-1)
+	}
+	return r.invokeOn(ctx, r.conn, method, request, reply)
+}
+
+func (r *route) invokeOn(ctx context.Context, conn *grpc.ClientConn, method string, request any, reply response) error {
+	if err := conn.Invoke(ctx, method, request, reply); err != nil {
 		return err
 	}
 	return r.accept(reply.GetHeader())

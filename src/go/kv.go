@@ -42,7 +42,7 @@ func (kv KV) request(ctx context.Context) (context.Context, context.CancelFunc) 
 	if kv.fence != nil {
 		return either(ctx, kv.fence.Context())
 	}
-	return kv.client.request(ctx)
+	return kv.client.transfer(ctx)
 }
 
 func (kv KV) read(ctx context.Context, request *pb.RangeRequest) (*pb.RangeResponse, error) {

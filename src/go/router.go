@@ -37,10 +37,18 @@ var errRouteEnded = status.Error(codes.Unavailable, "the member stopped answerin
 type member struct {
 	address string
 	conn    *grpc.ClientConn
+	traffic traffic
+	// bypass connects only when a ping or a renewal is stuck behind a transfer on conn.
+	bypass *grpc.ClientConn
 	// The program named this address.
 	isGiven bool
 	// The client's cluster has been at this address.
 	wasOwn bool
+}
+
+func (m *member) close() {
+	m.bypass.Close()
+	m.conn.Close()
 }
 
 // A history is one cluster, until it is replaced or goes back. Revisions compare only within it.
@@ -106,19 +114,29 @@ func (r *router) add(address string, isGiven bool) error {
 		return nil
 	}
 	pauses := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
-	conn, err := grpc.NewClient("passthrough:///"+address,
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(r.transport),
 		grpc.WithNoProxy(),
 		grpc.WithDisableRetry(),
 		// Fixed windows save the ping with which gRPC would follow each answer.
-		grpc.WithStaticStreamWindowSize(1<<20),
-		grpc.WithStaticConnWindowSize(16<<20),
+		grpc.WithStaticStreamWindowSize(1 << 20),
+		grpc.WithStaticConnWindowSize(16 << 20),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 10 * time.Second}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}))
-	if err == nil {
-		r.members[address] = &member{address: address, conn: conn, isGiven: isGiven}
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
 	}
-	return err
+	m, target := &member{address: address, isGiven: isGiven}, "passthrough:///"+address
+	var err error
+	if m.bypass, err = grpc.NewClient(target, options...); err != nil {
+		return err
+	}
+	// An idle connection stays, so that a failover doesn't wait for a name server.
+	options = append(options, grpc.WithContextDialer(m.traffic.dial), grpc.WithIdleTimeout(0))
+	if m.conn, err = grpc.NewClient(target, options...); err != nil {
+		m.bypass.Close()
+		return err
+	}
+	r.members[address] = m
+	return nil
 }
 
 // route waits for a route. It returns nil when ctx ends.
@@ -136,6 +154,13 @@ func (r *router) route(ctx context.Context) *route {
 		}
 	}
 	return nil
+}
+
+// isBusy reports whether the route is in no doubt, and carries a transfer.
+func (r *router) isBusy(within time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current != nil && len(r.problems) == 0 && r.current.traffic.isBusy(within)
 }
 
 // trouble describes each member while a survey finds none that works. Otherwise it returns "".
@@ -157,7 +182,7 @@ func (r *router) run(ctx context.Context) {
 		pause(ctx, 0)
 	}
 	for _, m := range r.members {
-		m.conn.Close()
+		m.close()
 	}
 	r.watchers.Wait()
 }
@@ -174,7 +199,10 @@ func (r *router) supervise(current *route, leader uint64) {
 		}
 		if r.openCalls.Load() > 0 {
 			floor := current.history.revision.Load()
-			answer := probe(current.ctx, current.member, true, pingInterval)
+			answer := probe(current.ctx, current.member, current.conn, true, pingInterval)
+			if status.Code(answer.err) == codes.DeadlineExceeded && current.traffic.isBusy(pingInterval) {
+				answer = probe(current.ctx, current.member, current.bypass, true, probeTimeout)
+			}
 			if answer.err != nil || answer.Leader != leader ||
 				answer.Header.GetRevision() < floor || current.accept(answer.Header) != nil {
 				return
@@ -194,14 +222,14 @@ type finding struct {
 }
 
 // probe sends no token, because the member may belong to another cluster.
-func probe(ctx context.Context, m *member, isFresh bool, timeout time.Duration) *finding {
+func probe(ctx context.Context, m *member, conn *grpc.ClientConn, isFresh bool, timeout time.Duration) *finding {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request := &pb.ClusterMembersRequest{}
 	if !isFresh {
 		request.Consistency = pb.Consistency_CONSISTENCY_STALE
 	}
-	answer, err := pb.NewClusterClient(m.conn).Members(ctx, request)
+	answer, err := pb.NewClusterClient(conn).Members(ctx, request)
 	return &finding{ClusterMembersResponse: answer, member: m, isFresh: isFresh, err: err}
 }
 
@@ -209,7 +237,7 @@ func probe(ctx context.Context, m *member, isFresh bool, timeout time.Duration) 
 func keepProbing(ctx context.Context, m *member, isFresh bool, findings chan<- *finding) {
 	for round := 1; ctx.Err() == nil; round++ {
 		select {
-		case findings <- probe(ctx, m, isFresh, probeTimeout):
+		case findings <- probe(ctx, m, m.conn, isFresh, probeTimeout):
 			pause(ctx, round)
 		case <-ctx.Done():
 		}
@@ -320,7 +348,7 @@ func (r *router) learnMembers(found *finding) {
 	}
 	for address, m := range r.members {
 		if !listed[address] && !m.isGiven {
-			m.conn.Close()
+			m.close()
 			delete(r.members, address)
 		}
 	}

@@ -165,9 +165,13 @@ func (r *renewer) remove(s *session) {
 
 func (r *renewer) run(c *Client) {
 	for {
-		due, next := r.collect(c.router.doubts)
+		due, isOverdue, next := r.collect()
+		bypasses := isOverdue && c.router.isBusy(pingInterval)
+		if isOverdue && !bypasses {
+			c.router.doubts.raise()
+		}
 		for batch := range slices.Chunk(due, 1000) {
-			c.tasks.Go(func() { r.renew(c, batch) })
+			c.tasks.Go(func() { r.renew(c, batch, bypasses) })
 		}
 		select {
 		case <-time.After(time.Until(next)):
@@ -178,8 +182,9 @@ func (r *renewer) run(c *Client) {
 	}
 }
 
-// collect returns the sessions that are due or nearly due, and the time of the next round.
-func (r *renewer) collect(doubts signal) (due []*session, next time.Time) {
+// collect returns the sessions that are due or nearly due, whether a renewal is unanswered, and
+// the time of the next round.
+func (r *renewer) collect() (due []*session, isOverdue bool, next time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -190,9 +195,7 @@ func (r *renewer) collect(doubts signal) (due []*session, next time.Time) {
 			continue
 		}
 		if plan.due.Sub(now) < s.ttl/20 {
-			if plan.isUnanswered {
-				doubts.raise()
-			}
+			isOverdue = isOverdue || plan.isUnanswered
 			// An unanswered renewal is repeated, but stays open: a late answer still counts.
 			*plan = schedule{now.Add(s.ttl / 6), true}
 			due = append(due, s)
@@ -201,10 +204,10 @@ func (r *renewer) collect(doubts signal) (due []*session, next time.Time) {
 			r.next = plan.due
 		}
 	}
-	return due, r.next
+	return due, isOverdue, r.next
 }
 
-func (r *renewer) renew(c *Client, batch []*session) {
+func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 	var request pb.SessionRenewRequest
 	var longest time.Duration
 	for _, s := range batch {
@@ -216,7 +219,11 @@ func (r *renewer) renew(c *Client, batch []*session) {
 	var sent time.Time
 	err := c.retry(ctx, func(ctx context.Context, via *route) error {
 		sent = time.Now()
-		return via.invoke(ctx, pb.Session_RenewOnce_FullMethodName, &request, &reply)
+		conn := via.conn
+		if bypasses {
+			conn = via.bypass
+		}
+		return via.invokeOn(ctx, conn, pb.Session_RenewOnce_FullMethodName, &request, &reply)
 	})
 	if err != nil || len(reply.Renewals) != len(batch) {
 		if ctx.Err() == nil {

@@ -21,6 +21,7 @@ type settings struct {
 	caCert, cert, key, credentials string
 	owner                          string
 	timeout                        time.Duration
+	isTimeoutFirm                  bool
 	log                            *slog.Logger
 	isolated                       bool
 
@@ -43,8 +44,11 @@ func WithCertificate(certFile, keyFile string) Option {
 // WithCredentials names a file with a token, like RINGFENCE_CREDENTIALS.
 func WithCredentials(file string) Option { return func(s *settings) { s.credentials = file } }
 
-// WithTimeout limits one request with its retries, but no wait. The default is 10 seconds.
-func WithTimeout(timeout time.Duration) Option { return func(s *settings) { s.timeout = timeout } }
+// WithTimeout limits one request with its retries, but no wait. The default is 10 seconds, and
+// longer while keys are being transferred.
+func WithTimeout(timeout time.Duration) Option {
+	return func(s *settings) { s.timeout, s.isTimeoutFirm = timeout, true }
+}
 
 // WithOwner describes this process to operators. The default names its program, host and id.
 func WithOwner(owner string) Option { return func(s *settings) { s.owner = owner } }

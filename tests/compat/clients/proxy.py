@@ -26,6 +26,8 @@ class Proxy:
         self.tasks: set[object] = set()
         self.traps: dict[bytes, int] = {}
         self.trapped = 0
+        # Limits each direction of each connection.
+        self.bytes_per_second: int | None = None
         # All that the clients have sent.
         self.heard = bytearray()
         self.servers = [
@@ -91,6 +93,14 @@ class Proxy:
 
         return await asyncio.start_server(serve, "127.0.0.1", 0)
 
+    async def send(self, to: asyncio.StreamWriter, data: bytes) -> None:
+        size = 3000 if self.bytes_per_second else len(data)
+        for piece in (data[at : at + size] for at in range(0, len(data), size)):
+            to.write(piece)
+            await to.drain()
+            if self.bytes_per_second:
+                await asyncio.sleep(len(piece) / self.bytes_per_second)
+
     async def forward(
         self,
         requests: asyncio.StreamReader,
@@ -109,8 +119,7 @@ class Proxy:
                     await asyncio.sleep(1)
                     self.trapped -= 1
                     break
-                member.write(data)
-                await member.drain()
+                await self.send(member, data)
         await self.requests.wait()
         member.close()
 
@@ -118,7 +127,6 @@ class Proxy:
         with contextlib.suppress(OSError):
             while data := await answers.read(1 << 16):
                 await self.answers.wait()
-                client.write(data)
-                await client.drain()
+                await self.send(client, data)
         await self.answers.wait()
         client.close()

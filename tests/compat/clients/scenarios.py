@@ -115,6 +115,20 @@ def hung_member(stage: Stage) -> None:
 
 
 @rule(4)
+def narrow_link(stage: Stage) -> None:
+    members = stage.begin(3)
+    stage.each(lambda one: one.hold("lock", ttl=SURVIVING_TTL_S * 1000))
+    members.proxy.bytes_per_second = rate = 50_000
+
+    @stage.each
+    def transfers_for_a_whole_lease(one: Driver) -> None:
+        same("the write", one.put("lock", one.name("large"), "x" * rate * SURVIVING_TTL_S), "")
+        one.send("watch", "large")
+        same("the snapshot's keys", one.expect("large", "snapshot"), 1)
+        one.still_holds("lock")
+
+
+@rule(4)
 def rolling_restart(stage: Stage) -> None:
     """RINGFENCED_BEFORE names an older server, which makes the first round an upgrade."""
     members = stage.cluster(3)

@@ -31,6 +31,9 @@ final class Calls {
   final Router router;
   final Duration timeout;
 
+  /** The program chose the timeout, so it also ends a transfer that progresses. */
+  private final boolean isTimeoutFirm;
+
   /** Ends when the client begins to close. */
   final Ending open = new Ending();
 
@@ -42,10 +45,11 @@ final class Calls {
       new ScheduledThreadPoolExecutor(
           1, job -> daemon("leases", job), new ThreadPoolExecutor.DiscardPolicy());
 
-  Calls(Router router, TokenFile token, Duration timeout) {
+  Calls(Router router, TokenFile token, Duration timeout, boolean isTimeoutFirm) {
     this.router = router;
     this.token = token;
     this.timeout = timeout;
+    this.isTimeoutFirm = isTimeoutFirm;
     timer.setRemoveOnCancelPolicy(true);
     spawn(router::run);
   }
@@ -86,6 +90,11 @@ final class Calls {
     return Limit.of(timeout, open);
   }
 
+  /** Like {@link #request}, but the default timeout waits for a transfer that progresses. */
+  Limit transfer() {
+    return request().extendedWhile(() -> !isTimeoutFirm && router.isBusy(Router.PROBE_TIMEOUT));
+  }
+
   /** Makes a request that is safe to repeat. */
   <Q, A> A call(Limit limit, Rpc<Q, A> rpc, Q request) throws InterruptedException {
     return retry(limit, (route, bound) -> route.call(rpc, request, bound));
@@ -113,6 +122,9 @@ final class Calls {
             failures = young.isOver() ? 0 : failures + 1;
             router.doubt();
             bound.atMost(Limit.backoff(failures)).sleep();
+          }
+          if (limit.isPastDeadline()) {
+            break;
           }
         }
       }

@@ -98,7 +98,7 @@ abstract class Follower<Q, A, T> implements Feed<T> {
 
   /** Returns the limit for a request beside the stream, which a short poll must not cut off. */
   private Limit request(Route route) {
-    return calls.request().and(ending).and(route.ending());
+    return calls.transfer().and(ending).and(route.ending());
   }
 
   private void dropStream() {

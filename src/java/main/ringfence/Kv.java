@@ -115,7 +115,7 @@ public final class Kv {
 
   private Limit limit() {
     checkFence();
-    return fence == null ? client.calls.request() : Limit.until(fence.ending);
+    return fence == null ? client.calls.transfer() : Limit.until(fence.ending);
   }
 
   private void checkFence() {

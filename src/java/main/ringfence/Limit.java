@@ -10,10 +10,17 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 
 /** Bounds a wait by a deadline of {@link System#nanoTime}, and by any of some endings. */
-record Limit(long deadline, List<Ending> endings) {
+record Limit(long deadline, List<Ending> endings, BooleanSupplier isExtended) {
   static final Duration FOREVER = Duration.ofDays(36_500);
+
+  private static final Duration EXTENSION = Duration.ofMillis(250);
+
+  Limit(long deadline, List<Ending> endings) {
+    this(deadline, endings, () -> false);
+  }
 
   static Limit of(Duration time, Ending... endings) {
     long nanos = Math.min(TimeUnit.NANOSECONDS.convert(time), FOREVER.toNanos());
@@ -33,15 +40,25 @@ record Limit(long deadline, List<Ending> endings) {
   Limit and(Ending ending) {
     var all = new ArrayList<>(endings);
     all.add(ending);
-    return new Limit(deadline, all);
+    return new Limit(deadline, all, isExtended);
   }
 
   Limit atMost(Duration time) {
-    return nanosLeft() < time.toNanos() ? this : new Limit(of(time).deadline, endings);
+    return new Limit(System.nanoTime() + Math.min(nanosLeft(), time.toNanos()), endings);
+  }
+
+  /** Returns a limit that lasts beyond the deadline while the condition holds. */
+  Limit extendedWhile(BooleanSupplier condition) {
+    return new Limit(deadline, endings, condition);
+  }
+
+  boolean isPastDeadline() {
+    return deadline - System.nanoTime() <= 0;
   }
 
   long nanosLeft() {
-    return deadline - System.nanoTime();
+    long left = deadline - System.nanoTime();
+    return left <= 0 && isExtended.getAsBoolean() ? EXTENSION.toNanos() : left;
   }
 
   /** Returns the cause of an ending that is over, or null. */
@@ -69,7 +86,10 @@ record Limit(long deadline, List<Ending> endings) {
     future.whenComplete((value, error) -> wake.run());
     endings.forEach(ending -> ending.add(wake));
     try {
-      woken.await(nanosLeft(), TimeUnit.NANOSECONDS);
+      boolean isWoken;
+      do {
+        isWoken = woken.await(nanosLeft(), TimeUnit.NANOSECONDS);
+      } while (!isWoken && nanosLeft() > 0);
     } finally {
       endings.forEach(ending -> ending.remove(wake));
     }

@@ -10,7 +10,13 @@ import ringfence.v1.Common.ResponseHeader;
  * router picks another member.
  */
 record Route(
-    String address, ManagedChannel channel, History history, TokenFile token, Ending ending) {
+    String address,
+    ManagedChannel channel,
+    ManagedChannel bypass,
+    Traffic traffic,
+    History history,
+    TokenFile token,
+    Ending ending) {
   /** One cluster, until it is replaced or goes back. Revisions compare only within it. */
   static final class History {
     final long cluster;
@@ -44,6 +50,11 @@ record Route(
   /** Starts a call that may outlive the route. */
   <Q, A> CompletableFuture<A> send(Rpc<Q, A> rpc, Q request) {
     return rpc.send(channel, token.headers(), request, this::accept);
+  }
+
+  /** Like {@link #send}, but doesn't wait behind a transfer. */
+  <Q, A> CompletableFuture<A> sendOnBypass(Rpc<Q, A> rpc, Q request) {
+    return rpc.send(bypass, token.headers(), request, this::accept);
   }
 
   <Q, A> A call(Rpc<Q, A> rpc, Q request, Limit limit) throws InterruptedException {

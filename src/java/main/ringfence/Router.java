@@ -4,6 +4,7 @@ import io.grpc.ChannelCredentials;
 import io.grpc.ConnectivityState;
 import io.grpc.Grpc;
 import io.grpc.ManagedChannel;
+import io.grpc.ManagedChannelBuilder;
 import io.grpc.Metadata;
 import io.grpc.StatusRuntimeException;
 import java.time.Duration;
@@ -35,7 +36,7 @@ final class Router {
   static final Duration PING_INTERVAL = Duration.ofSeconds(1);
 
   /** A probe that takes longer is sent again. Its connection goes on. */
-  private static final Duration PROBE_TIMEOUT = Duration.ofSeconds(3);
+  static final Duration PROBE_TIMEOUT = Duration.ofSeconds(3);
 
   /** A survey waits this long for the leader after a follower's answer. The leader saves a hop. */
   private static final Duration LEADER_GRACE = Duration.ofMillis(50);
@@ -65,6 +66,10 @@ final class Router {
 
     ChannelCredentials credentials;
     ManagedChannel channel;
+    final Traffic traffic = new Traffic();
+
+    /** Connects only when a ping or a renewal is stuck behind a transfer on the channel. */
+    ManagedChannel bypass;
 
     Member(String address, boolean isGiven) {
       this.address = address;
@@ -74,30 +79,43 @@ final class Router {
 
     void open() {
       credentials = tls.current();
-      channel =
-          Grpc.newChannelBuilder(
-                  "dns:///" + address.replace("[", "%5B").replace("]", "%5D"), credentials)
-              .proxyDetector(target -> null)
-              .disableRetry()
-              .disableServiceConfigLookUp()
-              .keepAliveTime(10, TimeUnit.SECONDS)
-              .keepAliveTimeout(10, TimeUnit.SECONDS)
-              .build();
+      // An idle connection stays, so that a failover doesn't wait for a name server.
+      channel = builder().intercept(traffic).idleTimeout(365, TimeUnit.DAYS).build();
+      bypass = builder().build();
+    }
+
+    ManagedChannelBuilder<?> builder() {
+      String target = "dns:///" + address.replace("[", "%5B").replace("]", "%5D");
+      return Grpc.newChannelBuilder(target, credentials)
+          .proxyDetector(server -> null)
+          .disableRetry()
+          .disableServiceConfigLookUp()
+          .keepAliveTime(10, TimeUnit.SECONDS)
+          .keepAliveTimeout(10, TimeUnit.SECONDS);
+    }
+
+    void close() {
+      bypass.shutdownNow();
+      channel.shutdownNow();
     }
 
     /** Sends no token, because the member may belong to another cluster. */
     CompletableFuture<ClusterMembersResponse> ask(boolean isFresh) {
       if (channel.getState(false) != ConnectivityState.READY && credentials != tls.current()) {
-        channel.shutdownNow();
+        close();
         open();
       }
+      return ask(channel, isFresh);
+    }
+
+    CompletableFuture<ClusterMembersResponse> ask(ManagedChannel via, boolean isFresh) {
       // gRPC's own pauses between connections grow to two minutes.
-      channel.resetConnectBackoff();
+      via.resetConnectBackoff();
       var request =
           ClusterMembersRequest.newBuilder()
               .setConsistency(
                   isFresh ? Consistency.CONSISTENCY_LINEARIZABLE : Consistency.CONSISTENCY_STALE);
-      return Rpc.MEMBERS.send(channel, new Metadata(), request.build(), header -> {});
+      return Rpc.MEMBERS.send(via, new Metadata(), request.build(), header -> {});
     }
   }
 
@@ -133,7 +151,7 @@ final class Router {
             && ++silences % 10 == 0
             && !isFresh
             && member.channel.getState(false) == ConnectivityState.CONNECTING) {
-          member.channel.shutdownNow();
+          member.close();
           member.open();
         }
         call = member.ask(isFresh);
@@ -182,6 +200,12 @@ final class Router {
     return route() == null || isSurveyStuck;
   }
 
+  /** Returns whether the route is in no doubt, and carries a transfer. */
+  boolean isBusy(Duration within) {
+    Route route = route();
+    return route != null && problems.isEmpty() && route.traffic().isBusy(within);
+  }
+
   void doubt() {
     doubts.release();
   }
@@ -202,9 +226,10 @@ final class Router {
         Limit.of(Limit.backoff(0)).sleep();
       }
     } finally {
-      members.values().forEach(member -> member.channel.shutdownNow());
+      members.values().forEach(Member::close);
       for (Member member : members.values()) {
         member.channel.awaitTermination(1, TimeUnit.SECONDS);
+        member.bypass.awaitTermination(1, TimeUnit.SECONDS);
       }
     }
   }
@@ -215,8 +240,14 @@ final class Router {
       if (openCalls.get() > 0) {
         long floor = history.revision.get();
         var ping = found.member.ask(true);
+        Limit limit = Limit.of(PING_INTERVAL);
+        if (!limit.await(ping) && isBusy(PING_INTERVAL)) {
+          ping.cancel(false);
+          ping = found.member.ask(found.member.bypass, true);
+          limit = Limit.of(PROBE_TIMEOUT, current.ending());
+        }
         try {
-          var answer = Limit.of(PING_INTERVAL).get(ping);
+          var answer = limit.get(ping);
           current.accept(answer.getHeader());
           if (answer.getLeader() != found.answer.getLeader()
               || answer.getHeader().getRevision() < floor) {
@@ -305,7 +336,15 @@ final class Router {
       // gRPC would reconnect by itself, perhaps to another cluster.
       member.channel.notifyWhenStateChanged(
           ConnectivityState.READY, () -> ending.end("the connection broke"));
-      current = new Route(member.address, member.channel, history, token, ending);
+      current =
+          new Route(
+              member.address,
+              member.channel,
+              member.bypass,
+              member.traffic,
+              history,
+              token,
+              ending);
       Ending change = changed;
       changed = new Ending();
       change.end("there is a new route");
@@ -339,7 +378,7 @@ final class Router {
     }
     for (Member member : unlisted) {
       if (!member.isGiven && member != found.member) {
-        members.remove(member.address).channel.shutdownNow();
+        members.remove(member.address).close();
       }
     }
   }

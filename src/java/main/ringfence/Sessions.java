@@ -68,6 +68,7 @@ final class Sessions {
       nextRound = null;
     }
     var due = new ArrayList<Session>();
+    boolean isOverdue = false;
     for (Session session : alive) {
       if (!session.isAlive()) {
         continue;
@@ -80,21 +81,23 @@ final class Sessions {
               ? ttl
               : session.asked + ttl / (isUnanswered ? 6 : 3) - System.nanoTime();
       if (wait < ttl / 20) {
-        if (isUnanswered) {
-          calls.router.doubt();
-        }
+        isOverdue |= isUnanswered;
         session.asked = System.nanoTime();
         wait = ttl / 6;
         due.add(session);
       }
       plan(Math.min(wait, session.nanosLeft()));
     }
+    boolean bypasses = isOverdue && calls.router.isBusy(Router.PING_INTERVAL);
+    if (isOverdue && !bypasses) {
+      calls.router.doubt();
+    }
     for (int first = 0; first < due.size(); first += BATCH_MAX) {
-      renew(due.subList(first, Math.min(first + BATCH_MAX, due.size())));
+      renew(due.subList(first, Math.min(first + BATCH_MAX, due.size())), bypasses);
     }
   }
 
-  private void renew(List<Session> batch) {
+  private void renew(List<Session> batch, boolean bypasses) {
     var request =
         SessionRenewRequest.newBuilder()
             .addAllSessionIds(batch.stream().map(one -> one.id).toList())
@@ -108,7 +111,9 @@ final class Sessions {
             limit,
             route -> {
               sent.set(Session.Moment.now());
-              return route.send(Rpc.RENEW, request);
+              return bypasses
+                  ? route.sendOnBypass(Rpc.RENEW, request)
+                  : route.send(Rpc.RENEW, request);
             });
     renewal.whenComplete(
         (answer, error) -> {

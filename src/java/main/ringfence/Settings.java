@@ -27,6 +27,7 @@ public final class Settings {
   private String endpoints;
   private String owner;
   private Duration timeout = Duration.ofSeconds(10);
+  private boolean isTimeoutFirm;
 
   Settings() {}
 
@@ -55,10 +56,14 @@ public final class Settings {
     return this;
   }
 
-  /** Limits one request with its retries, but no wait. The default is 10 seconds. */
+  /**
+   * Limits one request with its retries, but no wait. The default is 10 seconds, and longer while
+   * keys are being transferred.
+   */
   public Settings timeout(Duration limit) {
     require(limit.compareTo(Duration.ZERO) > 0, "the timeout must be positive, not " + limit);
     timeout = limit;
+    isTimeoutFirm = true;
     return this;
   }
 
@@ -99,7 +104,7 @@ public final class Settings {
     var router = new Router(addresses, new TlsFiles(ca, cert, key), token);
     String process =
         owner != null ? owner : "java " + ManagementFactory.getRuntimeMXBean().getName();
-    return new Ringfence(new Calls(router, token, timeout), process);
+    return new Ringfence(new Calls(router, token, timeout, isTimeoutFirm), process);
   }
 
   static void require(boolean condition, String message) {
