@@ -3,6 +3,7 @@
 pub mod abuse;
 mod cut_off;
 mod failing_disk;
+mod far_clients;
 mod firewall;
 mod late_requests;
 mod lost_disks;

@@ -20,12 +20,12 @@ use ringfence_proto::v1::{self, access_client::AccessClient};
 use tonic::{Code, Request, Status, transport::Channel};
 
 /// The password of every user in these tests.
-const PASSWORD: &str = "secret";
+pub const PASSWORD: &str = "secret";
 const LEASE: i64 = 0x77;
 
 /// Turns on access rules. Each user may do everything with the keys under `USERNAME/`, and `root`
 /// may do everything with all keys.
-async fn enforce(cluster: &TestCluster, users: &[&str]) {
+pub async fn enforce(cluster: &TestCluster, users: &[&str]) {
     let access = cluster.client().await.access();
     for name in [&["root"], users].concat() {
         let prefix = if name == "root" { String::new() } else { format!("{name}/") };

@@ -20,5 +20,6 @@ mod startup;
 mod stop;
 mod tls;
 mod tls_renewed;
+mod token_links;
 mod traces;
 mod versions;
