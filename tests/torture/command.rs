@@ -5,11 +5,12 @@ use std::{
     io::{IsTerminal, Write},
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
-use clap::Parser;
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Parser, ValueEnum};
 use ringfence_cluster::binary;
 use ringfence_simulation::{
     report::{
@@ -19,12 +20,15 @@ use ringfence_simulation::{
     schedule::Fault,
 };
 use ringfence_torture::{
-    clean, control, disks,
+    clean,
+    conditions::{self, Condition, Conditions},
+    control, disks,
     faults::Means,
     keep,
     net::{self, Net},
     plan,
     round::{self, Outcome, Plan},
+    steady::Steady,
 };
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -57,12 +61,19 @@ struct Arguments {
     /// The number of servers, 3 or 5 [default: drawn from the seed].
     #[arg(long, value_parser = clap::value_parser!(u8).range(3..=5))]
     nodes: Option<u8>,
-    /// Seconds with faults in a round.
+    /// Seconds with faults in a round, or of a steady run.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(5..=600))]
     seconds: u32,
     /// Leave out these kinds of faults, such as `failing-sync`; separate several with commas.
     #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = kind)]
     without: Vec<&'static str>,
+    /// Keep these conditions for the whole run; separate several with commas. Needs root.
+    #[arg(long, value_name = "CONDITIONS", value_delimiter = ',', conflicts_with = "loopback")]
+    under: Vec<Condition>,
+    /// Inject no faults: hold a lock and write a little, with TLS and default settings. Any
+    /// election, lost lock or failed call fails the run.
+    #[arg(long, requires = "under", conflicts_with_all = ["minutes", "rounds", "seed", "without", "json", "keep"])]
+    steady: bool,
     /// Use only process faults, on the loopback address, even as root.
     #[arg(long)]
     loopback: bool,
@@ -134,6 +145,7 @@ struct Torture<'a> {
     arguments: &'a Arguments,
     name: String,
     net: Option<Net>,
+    conditions: Arc<Conditions>,
     program: PathBuf,
     library: Option<PathBuf>,
     begun: Instant,
@@ -147,8 +159,12 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     let missing = if arguments.loopback { Some("--loopback".to_owned()) } else { net::why_not() };
     let made = CleanupGuard(name.clone());
     fs::create_dir_all(directory(&name)).context("make a directory for the run")?;
+    if missing.is_none() && arguments.under.contains(&Condition::Lookups) {
+        conditions::use_own_name_servers(&directory(&name))?;
+    }
     let net = match &missing {
-        None => Some(Net::make(&name, SERVERS_MAX, CLIENTS_MAX)?),
+        None => Some(Net::make(&name, SERVERS_MAX, if arguments.steady { 1 } else { CLIENTS_MAX })?),
+        Some(why) if !arguments.under.is_empty() => bail!("--under needs private networks: {why}"),
         Some(why) => {
             eprintln!(
                 "Without networks and disks of their own ({why}): nothing is cut, lost, slow or full; the rest runs on the loopback address."
@@ -157,13 +173,18 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         }
     };
     let library = control::library();
+    let conditions = net.as_ref().filter(|_| !arguments.under.is_empty());
+    let conditions =
+        Arc::new(conditions.map(|net| Conditions::start(&arguments.under, net)).transpose()?.unwrap_or_default());
     if library.is_none() {
+        ensure!(conditions.sync_delay_us() == 0, "--under syncs needs the library that scripts/torture builds");
         eprintln!(
             "Without the preloaded library that controls a server's syncs and clock: syncs are never slow, and clocks never step."
         );
     }
     let begun = Instant::now();
-    let mut torture = Torture { arguments, name, net, program, library, begun, totals: Totals::default(), packets: 0 };
+    let mut torture =
+        Torture { arguments, name, net, conditions, program, library, begun, totals: Totals::default(), packets: 0 };
     let mut terminate = signal(SignalKind::terminate())?;
     let interrupted = tokio::select! {
         biased;
@@ -176,7 +197,9 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
     };
     drop(made);
     torture.totals.took(begun.elapsed());
-    torture.report()?;
+    if !arguments.steady {
+        torture.report()?;
+    }
     Ok(match (interrupted, torture.totals.failed) {
         (true, _) => ExitCode::from(INTERRUPTED),
         (false, 0) => ExitCode::SUCCESS,
@@ -186,11 +209,34 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
 
 impl Torture<'_> {
     async fn rounds(&mut self) -> Result<()> {
+        if let Some(net) = self.net.clone().filter(|_| self.arguments.steady) {
+            return self.steady(net).await;
+        }
         for seed in self.arguments.seed.. {
             let Some(seconds) = self.seconds() else { break };
             self.round(seed, seconds).await?;
         }
         Ok(())
+    }
+
+    async fn steady(&self, net: Net) -> Result<()> {
+        let steady = Steady {
+            servers: self.arguments.nodes.unwrap_or(3),
+            time: Duration::from_secs(self.arguments.seconds.into()),
+            net,
+            conditions: self.conditions.clone(),
+            directory: directory(&self.name).join("steady"),
+            program: self.program.clone(),
+        };
+        let head = format!("steady{}", self.under());
+        println!("{head}: {}", steady.run(self.library.as_deref()).await.context(head.clone())?);
+        Ok(())
+    }
+
+    /// The options that give a run the same conditions.
+    fn under(&self) -> String {
+        let values = self.arguments.under.iter().filter_map(ValueEnum::to_possible_value);
+        values.map(|value| [" --under ", value.get_name()].concat()).collect()
     }
 
     /// The length of the next round's fault phase, in seconds; `None` if the run is over.
@@ -215,7 +261,14 @@ impl Torture<'_> {
         schedule.faults.retain(|timed| !self.arguments.without.contains(&timed.fault.kind()));
         let directory = directory(&self.name).join(format!("seed-{seed}"));
         let (program, library) = (self.program.clone(), self.library.clone());
-        let plan = Plan { schedule, net: self.net.clone(), directory: directory.clone(), program, library };
+        let plan = Plan {
+            schedule,
+            net: self.net.clone(),
+            conditions: self.conditions.clone(),
+            directory: directory.clone(),
+            program,
+            library,
+        };
         let head = format!(
             "round {}, seed {seed}, {}, {} servers, {} clients, {} faults",
             self.totals.seeds + 1,
@@ -256,7 +309,7 @@ impl Torture<'_> {
         }
         if let Some(to) = to.filter(|_| !run.passed) {
             say(&failure_details(&outcome.history, seed, &outcome.verdict));
-            say(&format!("\nThe same faults again:     scripts/torture --seed {seed} --rounds 1\n"));
+            say(&format!("\nThe same faults again:     scripts/torture --seed {seed} --rounds 1{}\n", self.under()));
             say(&format!("History, time line, logs:  {}\n", to.display()));
         }
         Ok(())

@@ -29,6 +29,8 @@ pub struct Wanted {
 #[derive(Debug)]
 pub struct Control {
     file: PathBuf,
+    /// The extra time of each sync even without a fault, in microseconds.
+    lasting_delay_us: i64,
     wanted: Mutex<Wanted>,
 }
 
@@ -40,13 +42,29 @@ pub fn library() -> Option<PathBuf> {
     places.into_iter().find(|library| library.is_file())
 }
 
+/// The command prefix that runs a server with the library and this control file.
+#[must_use]
+pub fn preloading(library: &Path, file: &Path) -> Vec<String> {
+    vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display()), format!("{VARIABLE}={}", file.display())]
+}
+
 impl Control {
     /// Creates a control file without faults.
     ///
     /// # Errors
     /// If it can't be written.
     pub fn make(file: PathBuf) -> Result<Self> {
-        let control = Self { file, wanted: Mutex::default() };
+        let control = Self { file, lasting_delay_us: 0, wanted: Mutex::default() };
+        control.change(|_| {})?;
+        Ok(control)
+    }
+
+    /// Delays all syncs, in addition to any fault.
+    ///
+    /// # Errors
+    /// If the file can't be written.
+    pub fn with_sync_delay(self, lasting_delay_us: i64) -> Result<Self> {
+        let control = Self { lasting_delay_us, ..self };
         control.change(|_| {})?;
         Ok(control)
     }
@@ -66,7 +84,7 @@ impl Control {
         change(&mut wanted);
         // Overwrite in place: the library keeps the file open, and reads all of it in one call.
         let mut bytes = Vec::new();
-        for number in [wanted.delay_us, i64::from(wanted.fails), wanted.ahead_ms] {
+        for number in [self.lasting_delay_us + wanted.delay_us, i64::from(wanted.fails), wanted.ahead_ms] {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
         let write = || -> std::io::Result<()> {

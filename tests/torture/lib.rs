@@ -12,6 +12,7 @@
 //! - [`round`] runs one cluster, from its first start to the checkers' verdict.
 //! - [`servers`] manages the server processes, and [`machines`] the threads on which clients run.
 //! - [`net`] creates the networks, and [`firewall`] cuts links and drops packets.
+//! - [`conditions`] last for a whole run, and [`steady`] tests them without faults.
 //! - [`disks`] creates small file systems, and [`control`] delays or fails syncs and shifts clocks.
 //! - [`faults`] decides which faults are possible, and [`target`] injects them.
 //! - [`watcher`] polls the servers, and [`scroll`] watches their keys to reconstruct the log.
@@ -23,6 +24,7 @@
 #![cfg(not(madsim))]
 
 pub mod clean;
+pub mod conditions;
 pub mod control;
 pub mod disks;
 pub mod faults;
@@ -35,5 +37,6 @@ pub mod plan;
 pub mod round;
 pub mod scroll;
 pub mod servers;
+pub mod steady;
 pub mod target;
 pub mod watcher;

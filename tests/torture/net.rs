@@ -19,8 +19,8 @@ const PROGRAMS: &[(&str, &str)] =
 pub const LINK: &str = "eth0";
 
 /// All servers use the same ports, each at its own address.
-const CLIENT_PORT: u16 = 7601;
-const PEER_PORT: u16 = 7611;
+pub(crate) const CLIENT_PORT: u16 = 7601;
+pub(crate) const PEER_PORT: u16 = 7611;
 
 /// The owner of a network namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +35,8 @@ pub enum Host {
 #[derive(Clone, Debug)]
 pub struct Net {
     run: String,
+    servers: u8,
+    clients: u8,
 }
 
 /// The reason why private networks are impossible here; `None` if they are possible.
@@ -83,13 +85,11 @@ impl Net {
     /// # Errors
     /// If a step fails. The caller must then call [`remove`].
     pub fn make(name: &str, servers: u8, clients: u8) -> Result<Self> {
-        let net = Self { run: name.to_owned() };
-        let servers = (1..=u64::from(servers)).map(|id| Host::Machine(Machine::Server(id)));
-        let clients = (1..=u32::from(clients)).map(|number| Host::Machine(Machine::Client(number)));
-        let bridge = format!("{}br", prefix(name));
+        let net = Self { run: name.to_owned(), servers, clients };
+        let bridge = net.bridge();
         run(&["ip", "netns", "add", &bridge], "")?;
         run(&["ip", "-n", &bridge, "-batch", "-"], "link add br0 type bridge\nlink set br0 up\n")?;
-        for host in servers.chain(clients).chain([Host::Watcher]) {
+        for host in net.hosts() {
             let (own, port, address) = (net.namespace(host), short(host), address(host));
             run(&["ip", "netns", "add", &own], "")?;
             run(
@@ -102,6 +102,17 @@ impl Net {
             run(&["ip", "-n", &bridge, "-batch", "-"], &format!("link set {port} master br0\nlink set {port} up\n"))?;
         }
         Ok(net)
+    }
+
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = Host> {
+        let servers = (1..=u64::from(self.servers)).map(Machine::Server);
+        let clients = (1..=u32::from(self.clients)).map(Machine::Client);
+        servers.chain(clients).map(Host::Machine).chain([Host::Watcher])
+    }
+
+    /// The name of the bridge's namespace.
+    pub(crate) fn bridge(&self) -> String {
+        format!("{}br", prefix(&self.run))
     }
 
     /// The namespace's name.

@@ -28,11 +28,12 @@ use ringfence_simulation::{
 use tokio::task::JoinHandle;
 
 use crate::{
-    control::{Control, VARIABLE},
+    conditions::Conditions,
+    control::{self, Control},
     disks::{Disk, Kind},
     field::Field,
     machines,
-    net::{self, Host, Net},
+    net::{Host, Net},
     scroll::{self, Scroll},
     servers::Servers,
     target::ProcessTarget,
@@ -57,6 +58,8 @@ pub struct Plan {
     pub schedule: Schedule,
     /// The networks, if there are any.
     pub net: Option<Net>,
+    /// The run's lasting conditions.
+    pub conditions: Arc<Conditions>,
     /// The round's working directory.
     pub directory: PathBuf,
     /// The server's program.
@@ -97,7 +100,7 @@ pub async fn play(plan: &Plan) -> Result<Outcome> {
     let begun = Instant::now();
     let recorder = Recorder::new(move || u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX));
     let round = Round::start(plan, recorder.clone())?;
-    let (history, mut wrong) = round.run_phases(&plan.schedule).await;
+    let (history, mut wrong) = round.run_phases(plan).await;
     let mut verdict = tokio::task::block_in_place(|| checkers::check(&history));
     wrong.extend(round.field.servers.wrong());
     wrong.extend(round.scroll.different());
@@ -127,25 +130,28 @@ fn cluster(plan: &Plan, directory: &Path) -> Result<Cluster> {
         .nodes(schedule.servers.into())
         .directory(directory)
         .binary(&plan.program)
-        .members(plan.net.as_ref().map(|_| net::members(schedule.servers)).unwrap_or_default())
-        .setting("heartbeat_ms", number(schedule.heartbeat_ms))
-        .setting("election_timeout_ms_min", number(schedule.election_ms))
-        .setting("election_timeout_ms_max", number(schedule.election_ms * 2))
         .setting("snapshot_entries", number(schedule.snapshot_entries))
         .setting("keep_entries", number(schedule.keep_entries))
         // Turn off automatic compaction. Then only the clients compact history, so the checkers
         // know which events a watch may miss.
         .setting("history_bytes", number(1 << 40))
         .setting("disk_reserve_bytes", number(crate::disks::RESERVE_BYTES));
+    // Only the default timeouts adapt to the network.
+    if plan.conditions.all().is_empty() {
+        builder = builder
+            .setting("heartbeat_ms", number(schedule.heartbeat_ms))
+            .setting("election_timeout_ms_min", number(schedule.election_ms))
+            .setting("election_timeout_ms_max", number(schedule.election_ms * 2));
+    }
     for id in 1..=u64::from(schedule.servers) {
         let net = plan.net.as_ref().map(|net| net.there(Host::Machine(Machine::Server(id))));
-        let library = plan.library.as_ref().map(|library| {
-            let (library, file) = (library.display(), control_file(plan, id));
-            vec!["env".to_owned(), format!("LD_PRELOAD={library}"), format!("{VARIABLE}={}", file.display())]
-        });
+        let library = plan.library.as_ref().map(|library| control::preloading(library, &control_file(plan, id)));
         builder = builder.through(id, net.into_iter().chain(library).flatten().collect());
     }
-    builder.build().context("make the cluster's files")
+    match plan.net {
+        Some(_) => plan.conditions.build(builder, schedule.servers),
+        None => builder.build().context("make the cluster's files"),
+    }
 }
 
 fn control_file(plan: &Plan, id: u64) -> PathBuf {
@@ -155,7 +161,8 @@ fn control_file(plan: &Plan, id: u64) -> PathBuf {
 /// Creates each server's control file.
 fn controls(plan: &Plan) -> Result<BTreeMap<u64, Control>> {
     let ids = (1..=u64::from(plan.schedule.servers)).filter(|_| plan.library.is_some());
-    ids.map(|id| Ok((id, Control::make(control_file(plan, id))?))).collect()
+    let delay_us = plan.conditions.sync_delay_us();
+    ids.map(|id| Ok((id, Control::make(control_file(plan, id))?.with_sync_delay(delay_us)?))).collect()
 }
 
 /// If we are root, gives the servers the three kinds of disk in rotation. The seed decides which
@@ -204,7 +211,7 @@ impl Round {
     }
 
     /// Runs all phases. Returns the history, and the failures that the history doesn't show.
-    async fn run_phases(&self, schedule: &Schedule) -> (History, Vec<Broken>) {
+    async fn run_phases(&self, Plan { schedule, conditions, .. }: &Plan) -> (History, Vec<Broken>) {
         let servers = &self.field.servers;
         // Heal the links that the previous round cut.
         self.target.mend_network().await;
@@ -229,7 +236,12 @@ impl Round {
         let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
         let faults = Injector::start(self.target.clone(), schedule);
         let mut clients = workload::start(&self.testbed, &weights, schedule.seed, Stop::new());
+        let begun = conditions.set_small_mtu(Some(schedule.seed % u64::from(schedule.servers) + 1));
         tokio::time::sleep(Duration::from_secs(schedule.seconds.into())).await;
+        // A server can't catch up through a wrong MTU, so that condition ends with the faults.
+        if let Err(error) = begun.and(conditions.set_small_mtu(None)) {
+            servers.broken("router", format!("{error:#}"));
+        }
 
         faults.end();
         faults.settle().await;

@@ -39,6 +39,18 @@ fn a_round_on_loopback_passes_and_reports_its_totals() {
 }
 
 #[test]
+fn a_lock_holds_steady_at_a_distance() {
+    if let Some(why) = net::why_not() {
+        skip(&format!("needs network namespaces: {why}"));
+        return;
+    }
+    assert!(binaries::server().is_file());
+    let ran = torture(&["--steady", "--under", "distance", "--seconds", "5", "--name", &name("steady")]);
+    assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+    assert!(String::from_utf8_lossy(&ran.stdout).contains("no election"));
+}
+
+#[test]
 fn invalid_arguments_are_refused() {
     assert_eq!(torture(&["--nodes", "2"]).status.code(), Some(2));
     assert_eq!(torture(&["--without", "rain"]).status.code(), Some(2));
