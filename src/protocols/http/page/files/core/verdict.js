@@ -38,6 +38,9 @@ export function safety(overview) {
   if (overview.cluster.leader === null) return leaderless(overview);
   if (spare < 0) return "Writes are stopped: too few members work";
   if (spare === 0) return complete ? "One failure stops all writes" : "One more failure stops all writes";
+  if (overview.cluster.members.some(({ links }) => links?.some((link) => link.drops_large))) {
+    return "One failure may stop large writes";
+  }
   return spare === 1 ? "Safe if one member fails" : `Safe if ${spare} members fail`;
 }
 
