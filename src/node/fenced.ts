@@ -2,11 +2,13 @@
 
 import { call, inBackground, run, type Handle } from "./engine";
 import { LockLostError } from "./errors";
-import { Gate, isRunner, unwrapped } from "./stand-in";
+import type { Database } from "./sql";
+import { Gate, isDriver, isRunner, unwrapped } from "./stand-in";
+import { identify, notOneConnection, requireOne, rowsOf } from "./wrapper";
 
-export type Database = "postgres" | "mysql";
+export type { Database };
 
-/** One connection of `pg` or `mysql2/promise`, or TypeORM's `QueryRunner`. */
+/** One connection of `pg` or `mysql2/promise`, a wrapper of one, or TypeORM's `QueryRunner`. */
 export interface Connection {
   query(sql: string): PromiseLike<unknown>;
 }
@@ -49,13 +51,12 @@ const MYSQL_RESTORE = ["SET autocommit = @ringfence_autocommit"];
 const GRACE_MS = 2000;
 
 /** The connections that are in a fenced transaction, or about to begin one. */
-const busy = new WeakSet<object>();
+const busy = new Set<unknown>();
+/** The wrappers that have proved to be one connection, with the server's name for it. */
+const proven = new WeakMap<object, string>();
 
-/**
- * Returns the driver's connection, and an object that all its wrappers share. Refuses unknown
- * objects, whose `query` may take any connection of a pool.
- */
-async function driverOf(given: unknown, database: Database): Promise<[Driver, object]> {
+/** Returns the object that runs the fence's own statements. Refuses the known pools. */
+async function driverOf(given: unknown): Promise<Driver> {
   let driver = Object(given);
   if (isRunner(driver)) {
     driver = Object(await driver.connect());
@@ -67,13 +68,9 @@ async function driverOf(given: unknown, database: Database): Promise<[Driver, ob
   if ("promise" in driver) {
     throw new TypeError("this connection takes callbacks; pass `connection.promise()`");
   }
-  const [name, mark] =
-    database === "mysql" ? ["mysql2/promise", "threadId"] : ["pg", "connectionParameters"];
-  if (typeof driver.query !== "function" || !(mark in driver)) {
-    const advice = "with an ORM, call `lock.fence` inside its transaction";
-    throw new TypeError(`\`connection\` must be one connection of ${name}; ${advice}`);
-  }
-  return [driver, driver.connection ?? driver];
+  const isOrm = "getRepository" in driver || "connectionManager" in driver;
+  if (isOrm || typeof driver.query !== "function") throw notOneConnection();
+  return driver;
 }
 
 class Transaction {
@@ -107,10 +104,23 @@ class Transaction {
     }
   }
 
-  async requireIdle(): Promise<void> {
-    const probe = this.database === "mysql" ? MYSQL_PROBE : POSTGRES_PROBE;
-    const { rows } = Object(await this.step("idle", [probe]));
-    if (this.database === "postgres" && rows?.length !== 0) this.explain("idle", { code: "25001" });
+  readonly #probe = (sql: string) => this.step("idle", [sql]);
+
+  /** Returns a value that is the same for all wrappers of the connection. */
+  async identity(): Promise<object | string> {
+    if (isDriver(this.connection)) return this.connection.connection ?? this.connection;
+    return identify(this.#probe, this.database);
+  }
+
+  /** Throws unless this is one connection without a transaction. */
+  async vouch(identity: object | string): Promise<void> {
+    if (this.database === "mysql") await this.#probe(MYSQL_PROBE);
+    else if (rowsOf(await this.#probe(POSTGRES_PROBE)).length)
+      this.explain("idle", { code: "25001" });
+    if (typeof identity === "string" && proven.get(this.connection) !== identity) {
+      await requireOne(this.#probe, this.database, identity);
+      proven.set(this.connection, identity);
+    }
   }
 
   /** Ends a connection that these statements fail on, because it may still block others. */
@@ -150,21 +160,6 @@ class Transaction {
   }
 }
 
-async function behindGate<C extends object, T>(
-  lock: Holder,
-  connection: C,
-  work: (connection: C) => T | PromiseLike<T>,
-): Promise<T> {
-  const gate = new Gate(lock.check);
-  try {
-    const result = await work(gate.standIn(connection));
-    gate.check();
-    return result;
-  } finally {
-    await gate.close();
-  }
-}
-
 /** An empty fenced write tells the lock of a loss that the database has seen first. */
 async function noticeLoss(lock: Holder, error: unknown): Promise<void> {
   if (error instanceof LockLostError) await call("txn", { on: lock.handle }).catch(() => {});
@@ -199,11 +194,16 @@ export async function fenced<C extends Connection, T>(
 ): Promise<T> {
   const sql = run<Statements>("fence", { on: lock.handle, database });
   const real = unwrapped(given);
-  const [connection, key] = await driverOf(real, sql.database);
+  const { queryRunner } = Object(real);
+  if (queryRunner && queryRunner.manager === real) {
+    return fenced(lock, queryRunner, database, (runner) => work(runner.manager));
+  }
+  const connection = await driverOf(real);
   if (typeof work !== "function") throw new TypeError("the last argument must be a function");
   const transaction = new Transaction(connection, sql.database);
   const [begin, restore] =
     sql.database === "mysql" ? [MYSQL_BEGIN, MYSQL_RESTORE] : [["BEGIN"], []];
+  const [key, gate] = [await transaction.identity(), new Gate(sql.database, lock.check)];
   if (busy.has(key)) transaction.explain("idle", { code: "25001" });
   busy.add(key);
   // The database ends the connection of a paused holder. Without a listener, pg ends the process.
@@ -211,19 +211,20 @@ export async function fenced<C extends Connection, T>(
   const listener = () => (isBroken = true);
   connection.on?.("error", listener);
   try {
-    await transaction.requireIdle();
+    await transaction.vouch(key);
     let result: T;
     try {
       await transaction.step("check", [...begin, ...sql.checks, sql.mark]);
       // The check may have waited for a former holder's transaction.
       lock.check();
       result = await transaction.whileHeld(lock, async () => {
-        const result = await behindGate(lock, real, work);
+        const result = await gate.lend(real, work);
         await transaction.step("verify", [sql.verify]);
         return result;
       });
       lock.check();
       await connection.query("COMMIT");
+      gate.hasCommitted = true;
     } catch (error) {
       await transaction.tidy(["ROLLBACK", ...restore]);
       await noticeLoss(lock, error);

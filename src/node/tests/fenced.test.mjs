@@ -1,6 +1,7 @@
 // Tests fenced transactions. src/python/tests/test_fenced.py provides the database.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import mysql from "mysql2/promise";
@@ -71,8 +72,7 @@ test("no stale transaction commits", async (context) => {
     const work = insert(old.token);
     // A holder that pauses just after its own check still believes in its lock.
     old.check = () => {};
-    const pausing = Object.assign(Object.create(connection), { query, on: null, off: null });
-    const error = await old.fenced(pausing, database, work).then(
+    const error = await old.fenced({ query }, database, work).then(
       () => null,
       (error) => error,
     );
@@ -161,6 +161,54 @@ test("nothing of the work writes after its transaction", async () => {
   assert.deepEqual(await written(), [4]);
 });
 
+test("SQL can't end the transaction, and only reads follow it", async () => {
+  const lock = await client.lock("a", { ttl });
+  const fenced = (work) => lock.fenced(connection, database, work);
+  const { both, [database]: own } = JSON.parse(
+    readFileSync(new URL("statements.json", import.meta.url)),
+  );
+  for (const sql of [...both.ends, ...own.ends]) {
+    await assert.rejects(
+      fenced((db) => insert(1)(db).then(() => db.query(sql))),
+      ended,
+      sql,
+    );
+  }
+  for (const sql of [...both.stays, ...own.stays]) await fenced((db) => db.query(sql));
+  const kept = await fenced((db) => db.off("error", assert.fail));
+  for (const sql of both.reads) await kept.query(sql);
+  for (const sql of both.writes) await assert.rejects(kept.query(sql), ended, sql);
+  if (isMysql) await assert.rejects(insert(2)(kept.connection.promise()), ended);
+  assert.deepEqual(await written(), []);
+});
+
+test("a wrapper is accepted if it is one idle connection", async (context) => {
+  const lock = await client.lock("a", { ttl });
+  const fenced = (link, work = assert.fail) => lock.fenced(link, database, work);
+  const wrap = (link) => ({ query: (sql) => link.query(sql), add: () => insert(1)(link) });
+  const rowsOnly = { query: (sql) => connection.query(sql).then((all) => all.rows ?? all[0]) };
+  const kept = await fenced(Object.freeze(wrap(connection)), (db) => db.add().then(() => db));
+  assert.throws(kept.add, ended);
+  await Promise.all([
+    fenced(rowsOnly, insert(2)),
+    assert.rejects(fenced(wrap(connection)), /already in a/),
+  ]);
+  await connection.query("BEGIN");
+  await insert(3)(connection);
+  for (const link of [rowsOnly, wrap(connection)])
+    await assert.rejects(fenced(link), /already in a/);
+  await connection.query("COMMIT");
+  await assert.rejects(fenced({ query: async () => {} }), /one connection/);
+  for (const max of [1, 10]) {
+    const pool = isMysql
+      ? mysql.createPool({ ...mysqlOptions, connectionLimit: max })
+      : new pg.Pool({ max });
+    context.after(() => pool.end());
+    await assert.rejects(fenced(wrap(pool)), /one connection/);
+  }
+  assert.deepEqual(await written(), [1, 2, 3]);
+});
+
 test("of an ORM, `fenced` takes only one idle connection", async (context) => {
   const [lock, source] = [await client.lock("a", { ttl }), await typeorm(database)];
   context.after(() => source.destroy());
@@ -176,6 +224,13 @@ test("of an ORM, `fenced` takes only one idle connection", async (context) => {
     return manager.createQueryBuilder().delete().from("ledger");
   });
   await assert.rejects(builder.execute(), ended);
+  const throughOriginal = async () => {
+    await runner.manager.save("ledger", { token: 0 });
+    await runner.commitTransaction();
+  };
+  await assert.rejects(fenced(runner, throughOriginal), ended);
+  const driver = await fenced(runner.manager, (manager) => manager.queryRunner.connect());
+  await assert.rejects(insert(0)(driver), ended);
   await runner.manager.save("ledger", { token: 2 });
   await runner.release();
   assert.deepEqual(await written(), [1, 2]);

@@ -260,7 +260,8 @@ def drivers_own(connection: Any) -> object:
 
 @contextmanager
 def fenced(lock: BaseClaims, given: T, database: str) -> Iterator[T]:
-    fence, gate, connection = Fence(lock, database), Gate(lock._check_owned), resolved(given)
+    fence, connection = Fence(lock, database), resolved(given)
+    gate = Gate(connection, fence.database, lock._check_owned)
     with fence.alone_on(connection), blaming_loss(lock):
         execute, transaction = _driver(connection, fence)
         with transaction:
@@ -271,11 +272,10 @@ def fenced(lock: BaseClaims, given: T, database: str) -> Iterator[T]:
                 # The check may have waited for a former holder's transaction.
                 lock._check_owned()
                 try:
-                    with gate.lend(connection) as db:
-                        yield db
+                    yield gate.open()
                     gate.check()
                 finally:
-                    gate.is_closed = True
+                    gate.close()
                     while gate.is_busy():
                         time.sleep(DRAIN_PAUSE)
                 with fence.step("verify"):

@@ -1,10 +1,9 @@
 """Stand-ins for a fenced connection, and for the cursors and queries that come from it.
 
 Threads and tasks can outlive the block that started them. Their statements would then run outside
-the transaction, so the stand-ins refuse them.
+the transaction, so the stand-ins refuse them. The block's own thread or task may still read.
 """
 
-import re
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
 from contextlib import (
@@ -16,11 +15,12 @@ from contextlib import (
     contextmanager,
     suppress,
 )
-from functools import cache, partial
-from threading import get_ident
+from functools import cache, lru_cache, partial
+from threading import current_thread, get_ident
 from types import BuiltinMethodType, CoroutineType, MethodType
 from typing import Any
 
+from ._calls import Call
 from .errors import RingfenceError
 
 _LIBRARIES = (
@@ -36,15 +36,18 @@ _LIBRARIES = (
 # Classes of those libraries whose objects can send statements.
 _SENDERS = (
     "connection",
+    "copy",
     "cursor",
     "cursorwrapper",
+    "databasewrapper",
     "preparedstatement",
     "query",
     "session",
+    "transaction",
     "_contextmanager",
 )
-# Methods that still work after the transaction, because they can't write.
-_HARMLESS = ("__", "close", "fetchall", "fetchone", "in_", "is_")
+# Methods of psycopg whose results send their statement at their first use.
+_DEFERRED = ("copy", "stream", "transaction")
 _SPECIAL = [
     "enter",
     "exit",
@@ -58,16 +61,18 @@ _SPECIAL = [
     "contains",
     "getitem",
 ]
-# MySQL commits when another transaction begins.
-_ENDS = r"(?i)\s*(begin|start|commit|end|abort|rollback(?!(\s+\w+)?\s+to\b))\b"
+
+# The gates of the running blocks, by the ids of their connections.
+_open: dict[int, "Gate"] = {}
 
 
 class Gate:
     """Lets the statements of one transaction through, until that ends."""
 
-    def __init__(self, check_lock: Callable[[], None]) -> None:
-        self._check_lock = check_lock
-        self.is_closed = False
+    def __init__(self, connection: object, database: str, check_lock: Callable[[], None]) -> None:
+        self._connection, self._database, self._check_lock = connection, database, check_lock
+        self._owner = _caller()
+        self._is_closed = self._has_left = False
         # The calls under way, each with its thread, or with 0 if it is awaited.
         self._calls: dict[object, int] = {}
 
@@ -76,7 +81,7 @@ class Gate:
         return bool(set(self._calls.copy().values()) - {get_ident()})
 
     def check(self) -> None:
-        if self.is_closed:
+        if self._is_closed:
             error = RingfenceError(
                 "the fenced transaction ended before its work did; "
                 "wait for all statements inside the block, and don't commit or roll back there"
@@ -93,123 +98,119 @@ class Gate:
         kind: type = type(real)
         return _stand_in_class(kind)(real, self)
 
-    @contextmanager
-    def lend(self, connection: Any) -> Generator[Any, None, None]:
-        """Yields the object through which a block writes."""
-        if not is_from("psycopg2", connection):
-            yield self.stand_in(connection)
-            return
-        # The C functions of psycopg 2 accept no stand-in, so only the block's cursors get a guard.
-        base: type = type(connection.cursor())
-        factory, kind = connection.cursor_factory, _psycopg2_class(base)
+    def open(self) -> Any:
+        """Returns the object through which the block writes."""
+        _open[id(self._connection)] = self
+        return self.stand_in(self._connection)
 
-        def guarded(*arguments: Any) -> Any:
-            cursor = kind(*arguments)
-            cursor._gate = self
-            return cursor
-
-        # Statements on a connection itself don't check the lock, with any driver.
-        self._check_lock = lambda: None
-        connection.cursor_factory = guarded
-        try:
-            yield connection
-        finally:
-            connection.cursor_factory = factory
+    def close(self) -> None:
+        self._is_closed = self._has_left = True
+        _open.pop(id(self._connection), None)
 
     def call(self, real: Any, name: str, /, *arguments: Any, **keywords: Any) -> Any:
-        # asyncpg's `fetchmany` runs a statement, and a cursor's doesn't.
-        is_harmless = name.startswith(_HARMLESS) or (
-            name == "fetchmany" and hasattr(real, "fetchone")
+        later = _open.get(id(self._connection), self)
+        if later is not self and later._owner == _caller():
+            # The program uses a cursor of this block in a later one, whose fence protects it.
+            return later.call(real, name, *arguments, **keywords)
+        call = Call(real, name, arguments, keywords)
+        is_free = call.is_harmless() or (
+            self._is_back_with_owner() and call.only_reads(self._database)
         )
-        if name in ("begin", "commit", "rollback") or _ends_transaction(name, arguments):
-            self.is_closed = True
+        if not is_free and call.ends_transaction(self._database):
+            self._is_closed = True
+        result = self._run(partial(getattr(real, name), *arguments, **keywords), is_free)
+        if isinstance(result, CoroutineType):
+            return self.awaited(result, is_free)
+        guarded = self._deferred(result, is_free) if name in _DEFERRED else self.guard(result)
+        if isinstance(guarded, _StandIn):
+            vars(guarded).update(_is_free=is_free)
+        return guarded
+
+    def _is_back_with_owner(self) -> bool:
+        return self._has_left and id(self._connection) not in _open and self._owner == _caller()
+
+    def _run(self, work: Callable[[], Any], is_free: bool) -> Any:
         self._calls[call := object()] = get_ident()
         try:
-            self._admit(is_harmless)
-            if name == "cursor" and is_from("psycopg2", real):
-                return self._psycopg2_cursor(real, *arguments, **keywords)
-            result = getattr(real, name)(*arguments, **keywords)
+            self._admit(is_free)
+            return work()
         finally:
             del self._calls[call]
-        if isinstance(result, CoroutineType):
-            return self.awaited(result, is_harmless)
-        return self._deferred(result) if name in ("copy", "stream") else self.guard(result)
 
-    async def awaited(self, work: Awaitable[object], is_harmless: bool) -> Any:
+    async def awaited(self, work: Awaitable[object], is_free: bool) -> Any:
         self._calls[call := object()] = 0
         try:
-            self._admit(is_harmless)
+            self._admit(is_free)
             return self.guard(await work)
         finally:
             del self._calls[call]
             if isinstance(work, CoroutineType):
                 work.close()
 
-    def _admit(self, is_harmless: bool) -> None:
-        if not is_harmless:
+    def _admit(self, is_free: bool) -> None:
+        if not is_free:
             self.check()
             self._check_lock()
 
-    def _deferred(self, result: Any) -> Any:
-        """psycopg's streams and copies send their statement at their first use, so check then."""
+    def _deferred(self, result: Any, is_free: bool) -> Any:
         if isinstance(result, Generator):
-            return self._stream(result)
+            return self._stream(result, is_free)
         if isinstance(result, AsyncGenerator):
-            return self._async_stream(result)
+            return self._async_stream(result, is_free)
         if is_from("contextlib", result):
-            return self._copy(result) if hasattr(result, "__enter__") else self._async_copy(result)
+            block = self._block if hasattr(result, "__enter__") else self._async_block
+            return block(result, is_free)
         return self.guard(result)
 
-    def _stream(self, rows: Generator[Any, None, None]) -> Generator[Any, None, None]:
+    def _stream(
+        self, rows: Generator[Any, None, None], is_free: bool
+    ) -> Generator[Any, None, None]:
         with closing(rows), suppress(StopIteration):
-            yield self.call(rows, "send", None)
+            yield self._run(rows.__next__, is_free)
             yield from rows
 
-    async def _async_stream(self, rows: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
+    async def _async_stream(
+        self, rows: AsyncGenerator[Any, None], is_free: bool
+    ) -> AsyncGenerator[Any, None]:
         async with aclosing(rows):
             with suppress(StopAsyncIteration):
-                yield await self.awaited(anext(rows), is_harmless=False)
+                yield await self.awaited(anext(rows), is_free)
             async for row in rows:
                 yield row
 
     @contextmanager
-    def _copy(self, copy: object) -> Generator[Any, None, None]:
+    def _block(self, manager: Any, is_free: bool) -> Generator[Any, None, None]:
         with ExitStack() as stack:
-            yield self.call(stack, "enter_context", copy)
+            entered = self._run(lambda: stack.enter_context(manager), is_free)
+            stack.push(_unwrap_rollback)
+            yield self.guard(entered)
 
     @asynccontextmanager
-    async def _async_copy(self, copy: object) -> AsyncGenerator[Any, None]:
+    async def _async_block(self, manager: Any, is_free: bool) -> AsyncGenerator[Any, None]:
         async with AsyncExitStack() as stack:
-            yield await self.call(stack, "enter_async_context", copy)
-
-    def _psycopg2_cursor(
-        self,
-        connection: Any,
-        name: object = None,
-        cursor_factory: Any = None,
-        *rest: Any,
-        **more: Any,
-    ) -> Any:
-        """The helpers of psycopg 2 accept only real cursors, so this makes one of a subclass."""
-        base: type = cursor_factory or type(connection.cursor())
-        cursor = connection.cursor(name, _psycopg2_class(base), *rest, **more)
-        cursor._gate = self
-        return cursor
+            entered = await self.awaited(stack.enter_async_context(manager), is_free)
+            stack.push(_unwrap_rollback)
+            yield entered
 
 
-@cache
-def _psycopg2_class(base: type) -> type:
-    def method(name: str) -> Callable[..., Any]:
-        return lambda self, *rest, **more: self._gate.call(super(kind, self), name, *rest, **more)
+def _unwrap_rollback(_kind: object, error: Any, _traceback: object) -> None:
+    """psycopg finds the target of a `Rollback` by identity."""
+    if isinstance(getattr(error, "transaction", None), _StandIn):
+        error.transaction = unwrapped(error.transaction)
 
-    names = ["execute", "executemany", "callproc", "copy_expert", "copy_from"]
-    kind: Any = type(base.__name__, (base,), {name: method(name) for name in names})
-    return kind  # type: ignore[no-any-return]
+
+def _caller() -> object:
+    """Returns the running task, or else the thread."""
+    with suppress(KeyError, AttributeError, RuntimeError):
+        return sys.modules["asyncio"].current_task()
+    return current_thread()
 
 
 class _StandIn:
     _real: Any
     _gate: Gate
+    # Whether the call that returned this object needed no fence. It may have yet to be awaited.
+    _is_free = False
 
     def __init__(self, real: object, gate: Gate) -> None:
         vars(self).update(_real=real, _gate=gate)
@@ -238,7 +239,31 @@ class _StandIn:
         return str(self._real)
 
     def _await(self) -> Generator[Any, None, Any]:
-        return self._gate.awaited(self._real, is_harmless=False).__await__()
+        return self._gate.awaited(self._real, self._is_free).__await__()
+
+
+class _Psycopg2StandIn(_StandIn):
+    """Is also a real cursor, even if it stands in for a connection.
+
+    The C functions of psycopg 2, such as `quote_ident`, accept only a real connection or cursor.
+    """
+
+    def __init__(self, real: Any, gate: Gate) -> None:
+        _StandIn.__init__(self, real, gate)
+        cursor = sys.modules["psycopg2.extensions"].cursor
+        cursor.__init__(self, real.connection if isinstance(real, cursor) else real)
+        # `register_type` adds to this dictionary.
+        if real.string_types is None:
+            real.string_types = {}
+        cursor.string_types.__set__(self, real.string_types)
+
+    def __getattribute__(self, name: str) -> Any:
+        # `sql.Literal` needs the real connection, which it takes from a cursor.
+        if sys._getframe(1).f_globals.get("__name__") == "psycopg2.sql":
+            return type(self) if name == "__class__" else object.__getattribute__(self, name)
+        if name.startswith("_"):
+            return object.__getattribute__(self, name)
+        return self.__getattr__(name)
 
 
 @cache
@@ -256,7 +281,10 @@ def _stand_in_class(kind: type) -> type:
     if any(one.__name__ in ("Session", "AsyncSession") for one in kind.__mro__):
         # A block that was given a `scoped_session` may call it to get its session.
         members["__call__"] = lambda self: self
-    made = type(kind.__name__, (_StandIn,), members)
+    bases: tuple[type, ...] = (_StandIn,)
+    if any(one.__module__ == "psycopg2.extensions" for one in kind.__mro__):
+        bases = (_Psycopg2StandIn, sys.modules["psycopg2.extensions"].cursor)
+    made = type(kind.__name__, bases, members)
     # SQLAlchemy reflects tables through `inspect`, which ignores `__class__`.
     inspection: Any = sys.modules.get("sqlalchemy.inspection")
     if kind.__module__.startswith("sqlalchemy") and hasattr(inspection, "_inspects"):
@@ -264,18 +292,12 @@ def _stand_in_class(kind: type) -> type:
     return made
 
 
+@lru_cache(maxsize=1024)
 def _sends(kind: type) -> bool:
     return any(
         one.__module__.lower().startswith(_LIBRARIES) and one.__name__.lower().endswith(_SENDERS)
         for one in kind.__mro__
     )
-
-
-def _ends_transaction(method: str, arguments: tuple[object, ...]) -> bool:
-    if not arguments or not method.startswith(("exec", "query")):
-        return False
-    statement = getattr(arguments[0], "text", arguments[0])
-    return isinstance(statement, str) and re.match(_ENDS, statement) is not None
 
 
 def is_from(package: str, connection: object) -> bool:

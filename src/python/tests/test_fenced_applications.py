@@ -157,7 +157,7 @@ def test_nothing_of_the_block_writes_after_its_transaction(client, name, databas
         with ended(), lock.fenced(db, kind) as db:
             (db if is_alchemy else db.cursor()).execute(text(insert(3)))
             with ended():
-                db.cursor().execute("COMMIT") if driver == "psycopg2" else db.commit()
+                db.commit()
     assert database.written() == [1]
 
 
@@ -196,6 +196,14 @@ def test_asyncio(ringfence_server, database, kind, driver, monkeypatch):
             late.set()
             with ended():
                 await branch
+            if driver in ("aiomysql", "psycopg"):
+                cursor = await db.cursor() if driver == "aiomysql" else db.cursor()
+                await cursor.execute("SELECT 7")
+                assert await cursor.fetchone() == (7,)
+            elif driver == "asyncpg":
+                assert await db.fetchval("SELECT 7") == 7
+            else:
+                assert await db.scalar(sqlalchemy.select(7)) == 7
             if driver == "asyncpg":
                 await execute("BEGIN")
             await lock.fence(connection, kind)

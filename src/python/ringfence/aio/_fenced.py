@@ -129,7 +129,8 @@ async def _driver(connection: Any, fence: Fence) -> _Driver:
 
 @asynccontextmanager
 async def fenced(lock: BaseClaims, given: T, database: str) -> AsyncIterator[T]:
-    fence, gate, connection = Fence(lock, database), Gate(lock._check_owned), resolved(given)
+    fence, connection = Fence(lock, database), resolved(given)
+    gate = Gate(connection, fence.database, lock._check_owned)
     with fence.alone_on(connection), blaming_loss(lock):
         execute, transaction = await _driver(connection, fence)
         async with transaction:
@@ -142,10 +143,10 @@ async def fenced(lock: BaseClaims, given: T, database: str) -> AsyncIterator[T]:
                 # The check may have waited for a former holder's transaction.
                 lock._check_owned()
                 try:
-                    yield gate.stand_in(connection)
+                    yield gate.open()
                     gate.check()
                 finally:
-                    gate.is_closed = True
+                    gate.close()
                     while gate.is_busy():
                         await asyncio.sleep(DRAIN_PAUSE)
                 with fence.step("verify"):
