@@ -28,11 +28,13 @@ OUTSIDE = re.compile(PATH_START + r"/(?!dev/(?:null|stdin)|bin/sh|CN=)\w+|\bsudo
 # A watch begins its lines with one.
 REVISION = re.compile(r"^\d+ ", re.MULTILINE)
 
-# A reader would check these after the last step.
+# A reader would check these after the last step. A member isn't ready during an election, so
+# the script waits for that, within the deadline of `Sandbox.run`.
 AFTER_SETUP = """
+until curl -fsS --cacert ca.pem "https://${hosts[0]}:7601/readyz" >/dev/null; do sleep 0.5; done
+echo "speaks TLS"
 ringfence --credentials web.token kv put other/key value || echo "outside its role: $?"
 HOME=$TMPDIR ringfence kv put app/key value || echo "without a login: $?"
-curl -fsS --cacert ca.pem "https://${hosts[0]}:7601/readyz" >/dev/null && echo "speaks TLS"
 """
 
 
