@@ -12,7 +12,6 @@ use crate::{
     authorization::Principal,
     errors::ServiceError,
     member::Member,
-    upkeep,
     usage::{Amount, Excess, Usage},
 };
 
@@ -23,8 +22,6 @@ const REPORTED_FOR: Duration = Duration::from_secs(60);
 const USERS_MAX: usize = 10_000;
 /// Maximum number of refused users in the status.
 const NAMES_MAX: usize = 100;
-/// [Unlocks](upkeep) may fill twice a user's storage quota, plus this amount.
-const UPKEEP_RESERVE: Amount = Amount { keys: 1024, bytes: 1 << 20 };
 
 /// The limits for each user; `None` means unlimited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -148,13 +145,6 @@ impl Bounds {
         let Some(Excess { what, limit, actual }) = usage.excess(most, replica, principal, entry) else {
             return Ok(());
         };
-        if entry.iter().all(|request| upkeep::is_marked(&request.command)) {
-            let keys = most.keys.saturating_mul(2).saturating_add(UPKEEP_RESERVE.keys);
-            let bytes = most.bytes.saturating_mul(2).saturating_add(UPKEEP_RESERVE.bytes);
-            if usage.excess(Amount { keys, bytes }, replica, principal, entry).is_none() {
-                return Ok(());
-            }
-        }
         let (now, principal) = (Instant::now(), principal.name().to_owned());
         let mut all = self.users.lock();
         let user = all.entry(principal.clone()).or_insert_with(|| UserUsage::new(now));

@@ -29,7 +29,10 @@ use ringfence_core::{
 use ringfence_replica::{Observer, Replica, Stopping, blocking};
 use tokio::time::{Instant, sleep};
 
-use crate::authorization::{Need, Principal, everything};
+use crate::{
+    authorization::{Need, Principal, everything},
+    upkeep,
+};
 
 /// The interval between checks for changed rules.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -38,6 +41,8 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
+/// [Unlocks](upkeep) may double a full quota, and add this amount.
+const UPKEEP_RESERVE: Amount = Amount { keys: 1024, bytes: 1 << 20 };
 
 /// A number of keys, and the bytes of their names, values and ACLs. It can also be the difference
 /// between two amounts, and so be negative.
@@ -54,6 +59,10 @@ impl Amount {
         } else {
             Self { keys: 1, bytes: (version.key.len() + version.value.len()) as i64 }
         }
+    }
+
+    fn combine(self, other: Self, each: impl Fn(i64, i64) -> i64) -> Self {
+        Self { keys: each(self.keys, other.keys), bytes: each(self.bytes, other.bytes) }
     }
 
     fn added_by(event: &Event) -> Self {
@@ -140,13 +149,15 @@ struct Sections {
     /// A cache of the sections that each user may write. Each entry has the revision of the access
     /// rules that it was computed from.
     shares: HashMap<String, (u64, Arc<[Bytes]>)>,
+    /// The lowest usage that each user's unlocks have found since the user exceeded a quota.
+    floors: HashMap<String, Amount>,
 }
 
 impl Sections {
     /// Counts all keys of the state into the sections between these boundaries.
     fn of(state: &State, edges: BTreeSet<Bytes>, rules: u64) -> Self {
         let amounts = edges.into_iter().map(|edge| (edge, Amount::default())).collect();
-        let mut sections = Self { revision: 0, rules, amounts, shares: HashMap::new() };
+        let mut sections = Self { revision: 0, rules, amounts, shares: HashMap::new(), floors: HashMap::new() };
         let mut from = Bytes::new();
         loop {
             let range = Range::new(Select::Span(Span::From(from)));
@@ -198,12 +209,32 @@ impl Sections {
                 principal.has(replica, &Need::Write(section))
             });
             let share: Arc<[Bytes]> = own.map(|(start, _)| start.clone()).collect();
-            self.shares.insert(principal.name().to_owned(), (rules, share.clone()));
+            let before = self.shares.insert(principal.name().to_owned(), (rules, share.clone()));
+            if before.is_some_and(|(_, before)| before != share) {
+                self.floors.remove(principal.name());
+            }
             share
         });
         let mut sum = Amount::default();
         share.iter().filter_map(|start| self.amounts.get(start)).for_each(|amount| sum += *amount);
         sum
+    }
+
+    /// Returns the usage up to which a write may go.
+    ///
+    /// A user can be far over a quota that is new or was lowered, so the unlocks' reserve begins at
+    /// the usage that they find. That floor never rises, or unlocks could add keys without end.
+    fn ceiling(&mut self, user: &str, has: Amount, most: Amount, is_upkeep: bool) -> Amount {
+        let mut floor = has.combine(most, i64::max);
+        if floor == most {
+            self.floors.remove(user);
+        } else if is_upkeep {
+            let lowest = self.floors.entry(user.to_owned()).or_insert(floor);
+            floor = floor.combine(*lowest, i64::min);
+            *lowest = floor;
+        }
+        let with_reserve = |floor: i64, reserve| floor.saturating_mul(2).saturating_add(reserve);
+        if is_upkeep { floor.combine(UPKEEP_RESERVE, with_reserve) } else { most }
     }
 }
 
@@ -305,12 +336,17 @@ impl Usage {
         if at_most == Amount::default() || principal.has(replica, &Need::Write(everything())) {
             return None;
         }
-        let has = self.0.lock().sections.as_mut()?.sum(replica, principal);
+        let is_upkeep = entry.iter().all(|request| upkeep::is_marked(&request.command));
+        let (has, ceiling) = self.0.lock().sections.as_mut().map(|sections| {
+            let has = sections.sum(replica, principal);
+            (has, sections.ceiling(principal.name(), has, most, is_upkeep))
+        })?;
         let excess = |added: Amount| {
-            let each = [("keys", has.keys, added.keys, most.keys), ("bytes", has.bytes, added.bytes, most.bytes)];
-            let passed =
-                each.into_iter().find(|(_, has, added, most)| *added > 0 && has.saturating_add(*added) > *most);
-            passed.map(|(what, has, _, most)| Excess { what, limit: most.unsigned_abs(), actual: has.unsigned_abs() })
+            let check = |what, part: fn(Amount) -> i64| {
+                let is_over = part(added) > 0 && part(has).saturating_add(part(added)) > part(ceiling);
+                is_over.then(|| Excess { what, limit: part(most).unsigned_abs(), actual: part(has).unsigned_abs() })
+            };
+            check("keys", |amount| amount.keys).or_else(|| check("bytes", |amount| amount.bytes))
         };
         excess(at_most)?;
         // The upper bound exceeds the quota, so do a dry run. Only the state knows which keys are

@@ -77,6 +77,51 @@ async fn the_rate_holds_up_no_renewal_or_unlock_even_behind_polls() {
 }
 
 #[tokio::test]
+async fn writes_over_the_rate_are_refused_if_they_would_hold_up_a_renewal() {
+    let cluster = TestCluster::of(cluster(1).setting("requests_per_second_each", 1)).await;
+    let mut redis = Redis::open(&cluster, 1).await;
+    assert_eq!(redis.ask("SET k a NX EX 100").await, "+OK");
+    // The renewal is in the writes' batch, in a later one, or hidden from the pipeline.
+    let (add, mut added) = ("INCR n", 0);
+    for (lines, times) in [(&[add][..], 300), (&["SET a b", add], 300), (&[add], 3000), (&["MULTI", add, "EXEC"], 300)]
+    {
+        let flood = lines.repeat(times);
+        redis.send(&format!("{}\r\nEXPIRE k 100", flood.join("\r\n"))).await;
+        let mut refused = 0;
+        for _ in flood {
+            let reply = redis.reply().await;
+            refused += usize::from(reply.starts_with("-TRYAGAIN over requests_per_second_each"));
+            added += usize::from(reply.starts_with([':', '*']));
+        }
+        assert_eq!(redis.reply().await, ":1", "{lines:?}");
+        assert!(refused > 0, "{lines:?}");
+    }
+    assert_eq!(redis.ask(add).await, format!(":{}", added + 1), "a refused write changes nothing");
+}
+
+#[tokio::test]
+async fn unlocks_have_a_bounded_reserve_far_above_a_quota() {
+    let cluster = TestCluster::of(cluster(1).setting("bytes_each", 5000)).await;
+    let mut redis = Redis::open(&cluster, 1).await;
+    let fill = "EVAL \"local s = 'x' for i = 1, 18 do s = s .. s end for i = 1, 6 do redis.call('set', i, s) end\" 0";
+    assert_eq!(redis.all([fill, "SET permits 100"]).await, [NIL, "+OK"]);
+    roles_on(&cluster, &[("app", &["--read", "redis/*", "--write", "redis/*"])]).await;
+    let mut redis = logged_in(&cluster, "app").await;
+    until("the first count", async || {
+        let reply = redis.ask("RPUSH list 1").await;
+        if reply.starts_with("-OOM") { Ok(()) } else { Err(reply) }
+    })
+    .await;
+    let release = "EVAL \"local n = redis.call('incr', 'permits') redis.call('publish', 'freed', 0) \
+        for i = 1, 2 do redis.call('setex', ARGV[1] .. i .. n, 600, ARGV[2]) end return 1\" 0";
+    let release = format!("{release} {} {}", "k".repeat(900), "v".repeat(200));
+    for _ in 0..10 {
+        assert_eq!(redis.all([release.as_str(); 100]).await, [":1"; 100]);
+    }
+    begins(&redis.all([release.as_str(); 250]).await[249], "-OOM");
+}
+
+#[tokio::test]
 async fn an_unlock_may_leave_a_message_and_a_key_at_every_storage_limit() {
     let unlock = "EVAL \"redis.call('publish', 'freed', 0) redis.call('setex', 'the-unlock-is-done', 60, 1) \
         return redis.call('del', 'k')\" 0";

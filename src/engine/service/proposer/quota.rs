@@ -15,7 +15,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -46,6 +46,9 @@ pub struct Quota {
     /// Set when a request is refused, and cleared once the state is no longer nearly full. This
     /// flag keeps the warning from being logged repeatedly.
     full: AtomicBool,
+    /// The state's lowest size since it exceeded the bound, or `u64::MAX` within the bound. The
+    /// unlocks' reserve begins there, because a lowered bound can be far below the state's size.
+    floor: AtomicU64,
 }
 
 /// A request's session and sequence number.
@@ -123,13 +126,17 @@ fn in_some_order<T>(mut refused: Vec<T>, replies: &Replies) -> Vec<T> {
 impl Quota {
     /// Creates the quota for this replica's state.
     pub fn new(replica: Arc<Replica>, bound: StateBound) -> Self {
-        Self { bound, replica, underway: Arc::default(), full: AtomicBool::new(false) }
+        Self { bound, replica, underway: Arc::default(), full: AtomicBool::new(false), floor: AtomicU64::new(u64::MAX) }
     }
 
     /// Admits the requests that fit within the state's memory limit, and refuses the others.
     pub fn admit(&self, requests: Vec<Request>) -> Admitted {
         let used = self.replica.memory().total();
-        match self.bound.now().filter(|bound| used.saturating_add(UNCOUNTED_BYTES) > bound.bytes) {
+        let bound = self.bound.now();
+        if bound.as_ref().is_none_or(|bound| used <= bound.bytes) {
+            self.floor.store(u64::MAX, Ordering::Relaxed);
+        }
+        match bound.filter(|bound| used.saturating_add(UNCOUNTED_BYTES) > bound.bytes) {
             Some(bound) => self.count(bound, used, requests),
             None => {
                 self.note_not_full();
@@ -139,6 +146,7 @@ impl Quota {
     }
 
     fn count(&self, bound: Bound, used: u64, requests: Vec<Request>) -> Admitted {
+        let floor = if used > bound.bytes { self.floor.fetch_min(used, Ordering::Relaxed).min(used) } else { 0 };
         let (_, mut state) = self.replica.state();
         let mut reserved = Reserved { underway: self.underway.clone(), bytes: 0, ids: Vec::new() };
         let mut underway = self.underway.lock();
@@ -149,7 +157,7 @@ impl Quota {
             // it only gets the first attempt's stored reply.
             let id = request.id.map(|id| (id.session, id.sequence));
             let is_known = id.is_some_and(|id| underway.ids.contains(&id));
-            let limit = growth.limit(&request, bound.bytes);
+            let limit = growth.limit(&request, bound.bytes, floor.max(bound.bytes));
             if is_known || growth.is_none() || underway.bytes.saturating_add(growth.total) <= limit {
                 reserved.bytes += growth.bytes;
                 reserved.ids.extend(id.filter(|_| !is_known));
@@ -196,10 +204,10 @@ impl Growth {
     }
 
     /// Returns the size up to which this request may grow the state.
-    fn limit(&self, Request { command, id, .. }: &Request, bound: u64) -> u64 {
+    fn limit(&self, Request { command, id, .. }: &Request, bound: u64, floor: u64) -> u64 {
         if upkeep::is_marked(command) {
             // Stored replies can fill the first eighth. The member then resends without an id.
-            return bound.saturating_add(bound / if id.is_some() { 8 } else { 4 });
+            return if id.is_some() { bound.saturating_add(bound / 8) } else { floor.saturating_add(floor / 4) };
         }
         let is_key = self.keys.is_gt()
             && match command {

@@ -35,7 +35,7 @@ use tokio::{
 use self::{pipeline::Pipeline, queue::Transaction, subscriptions::Subscriptions};
 use crate::{
     commands::{self, Action, Command, Control},
-    executor::{Done, Task},
+    executor::{Backlog, Done, Task},
     failure::{self, Failure, loading},
     job::{Job, Step, Work},
     limits::{DRAIN_TIMEOUT, OUTPUT_BYTES_MAX, PIPELINE_BYTES_MAX, STOPPING_TIMEOUT},
@@ -121,6 +121,7 @@ impl<'a> Connection<'a> {
 
     /// Answers the requests that have arrived. A stopping member begins no further one.
     async fn answer_all(&mut self) -> Result<(), Closed> {
+        self.pipeline.backlog = Backlog::default();
         loop {
             if self.service.is_stopping() {
                 return Err(Closed);
@@ -300,6 +301,10 @@ impl<'a> Connection<'a> {
             if let Some(result) = self.run_tasks(&task).await.pop() {
                 return result;
             }
+            // The job waits for the rate. Neither a renewal nor its reply may wait with it.
+            self.socket.flush().await.map_err(|_| Failure::Close)?;
+            let read = poll_fn(|context| Poll::Ready(self.socket.read_ahead(context, PIPELINE_BYTES_MAX)));
+            read.await.map_err(|_| Failure::Close)?;
         }
         Err(loading("this member is stopping").into())
     }
@@ -314,7 +319,8 @@ impl<'a> Connection<'a> {
         if self.service.was_just_paused() && self.socket.has_input_ended().await {
             return vec![Err(Failure::Close)];
         }
-        let results = Box::pin(self.shared.executor.run(tasks, self.written)).await;
+        self.pipeline.backlog.has_more = self.pipeline.goes_on() || !self.socket.input.is_empty();
+        let results = Box::pin(self.shared.executor.run(tasks, self.written, &mut self.pipeline.backlog)).await;
         if let Some(Ok(done)) = results.last() {
             (self.database, self.written) = (done.database, done.revision);
         }

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use crate::{
     commands::bytes_of,
-    executor::Task,
+    executor::{Backlog, Task},
     limits::{PIPELINE_BYTES_MAX, PIPELINE_JOBS_MAX},
     reply::Error,
 };
@@ -18,6 +18,7 @@ pub struct Pipeline {
     pub bytes: usize,
     /// The request after the waiting ones, which must run by itself.
     pub single: Option<Result<Vec<Bytes>, Error>>,
+    pub backlog: Backlog,
 }
 
 pub struct Waiting {
@@ -34,6 +35,11 @@ impl Pipeline {
 
     pub fn bytes(&self) -> usize {
         self.bytes + self.single.iter().flatten().map(|words| bytes_of(words)).sum::<usize>()
+    }
+
+    /// Whether a request other than `QUIT` follows the waiting ones.
+    pub fn goes_on(&self) -> bool {
+        self.single.iter().flatten().any(|words| !words[0].eq_ignore_ascii_case(b"QUIT"))
     }
 
     pub fn has_room(&self) -> bool {

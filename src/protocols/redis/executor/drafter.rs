@@ -11,7 +11,7 @@ use crate::{
     budget::{Budget, Tier},
     draft::Draft,
     failure::Failure,
-    job::Run,
+    job::{Kind, Run},
     overlay::Halt,
     subscribers::Subscribers,
 };
@@ -65,10 +65,32 @@ impl Drafter {
         Ok(batch.finish())
     }
 
+    /// Returns the kind that a waiting job would have if it ran now. Each job is tried only once.
+    pub async fn foresee(&self, task: &Arc<Task>) -> Result<Kind, Failure> {
+        let Progress { foreseen, .. } = *task.progress.lock();
+        if let Some(kind) = foreseen {
+            return Ok(kind);
+        }
+        yield_now().await;
+        // No renewal needs the slow tier, and such a job must not pass as a cheap read.
+        let mut kind = Kind::Write;
+        for tier in [Tier::Small, Tier::Wide] {
+            let (_, Run { outcome, .. }) = self.run(Box::new(Batch::new(self.replica.state().1)), task, tier).await?;
+            if !matches!(outcome.reply, Err(Halt::Exceeded(_))) {
+                kind = outcome.kind;
+                break;
+            }
+        }
+        task.progress.lock().foreseen = Some(kind);
+        Ok(kind)
+    }
+
     async fn run(&self, mut batch: Box<Batch>, task: &Arc<Task>, tier: Tier) -> Result<(Box<Batch>, Run), Failure> {
         let (task, subscribers) = (task.clone(), self.subscribers.clone());
         let run = move |batch: Box<Batch>| {
-            let run = batch.run(&task.job, &|need| task.service.is_allowed(need), &subscribers, Budget::of(tier));
+            let refusal = task.refusal();
+            let job = refusal.as_ref().unwrap_or(&task.job);
+            let run = batch.run(job, &|need| task.service.is_allowed(need), &subscribers, Budget::of(tier));
             (batch, run)
         };
         let threads = match tier {

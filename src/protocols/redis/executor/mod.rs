@@ -17,12 +17,15 @@ use ringfence_replica::Replica;
 use ringfence_service::{FreshClock, Service, ServiceError, SessionPool};
 use tokio::time::{Instant, sleep, timeout};
 
-pub use self::task::{Done, Task};
 use self::{
     drafter::Drafter,
     group::{Entry, Parts},
     task::{CONFLICTS, Results, results},
     turns::Turns,
+};
+pub use self::{
+    rate::Backlog,
+    task::{Done, Task},
 };
 use crate::{
     draft::Draft,
@@ -70,12 +73,12 @@ impl Executor {
     /// Runs the first of a connection's tasks, and as many more as fit into its batch. Returns no
     /// result if the first task must wait longer. `written` is the revision of the connection's
     /// last write, which the tasks must see.
-    pub async fn run(&self, tasks: &[Arc<Task>], written: Revision) -> Results {
+    pub async fn run(&self, tasks: &[Arc<Task>], written: Revision, backlog: &mut Backlog) -> Results {
         self.parts.applied(written).await;
-        self.try_run(tasks).await.unwrap_or_else(|failure| vec![Err(failure)])
+        self.try_run(tasks, backlog).await.unwrap_or_else(|failure| vec![Err(failure)])
     }
 
-    async fn try_run(&self, mut tasks: &[Arc<Task>]) -> Result<Results, Failure> {
+    async fn try_run(&self, mut tasks: &[Arc<Task>], backlog: &mut Backlog) -> Result<Results, Failure> {
         let Some(service) = tasks.first().map(|task| task.service.uncounted()) else { return Ok(Results::new()) };
         if self.replica.level() < LEVEL_TREE {
             self.require_level(&service).await?;
@@ -83,7 +86,7 @@ impl Executor {
         let (mut freshness, mut first_try) = (Freshness::default(), None);
         while !tasks.is_empty() {
             let draft = self.parts.drafter.draft(tasks).await?;
-            tasks = &tasks[..rate::admit(&tasks[..draft.outcomes.len()], &draft).await];
+            tasks = &tasks[..rate::admit(&self.parts.drafter, tasks, &draft, backlog).await?];
             if tasks.len() < draft.outcomes.len() {
                 continue;
             }

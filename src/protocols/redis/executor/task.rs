@@ -10,12 +10,14 @@ use crate::{
     budget::Tier,
     changes::Versions,
     failure::Failure,
-    job::{Job, Outcome},
+    job::{Job, Kind, Outcome, Step, Work},
     reply::{Error, Reply},
 };
 
 pub const CONFLICTS: Error =
     Error::fixed("TRYAGAIN other clients kept changing the command's keys, or the cluster is slow; nothing was done");
+const OVER_RATE: Error =
+    Error::fixed("TRYAGAIN over requests_per_second_each, and other commands wait behind this one; nothing was done");
 
 /// The results of the first tasks of a list, in order. The other tasks haven't taken effect.
 pub type Results = Vec<Result<Done, Failure>>;
@@ -30,16 +32,32 @@ pub struct Task {
 #[derive(Clone, Copy)]
 pub struct Progress {
     pub tier: Tier,
-    /// The job has passed its user's rate limit.
-    pub is_counted: bool,
+    pub admission: Admission,
+    /// The job's kind when it ran ahead of its turn.
+    pub foreseen: Option<Kind>,
     /// The job gets a transaction of its own, because its batch has failed.
     pub is_alone: bool,
 }
 
+/// The rate limit's decision on a job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Admission {
+    Pending,
+    Passed,
+    Refused,
+}
+
 impl Task {
     pub fn new(job: Job, service: Service) -> Arc<Self> {
-        let progress = Mutex::new(Progress { tier: Tier::Small, is_counted: false, is_alone: false });
+        let progress =
+            Mutex::new(Progress { tier: Tier::Small, admission: Admission::Pending, foreseen: None, is_alone: false });
         Arc::new(Self { job, service, progress })
+    }
+
+    /// Returns the job that answers in place of a refused one, so that the batch can go on.
+    pub fn refusal(&self) -> Option<Job> {
+        let refusal = || Job { database: self.job.database, work: Work::One(Step::Answered(Reply::Error(OVER_RATE))) };
+        (self.progress.lock().admission == Admission::Refused).then(refusal)
     }
 }
 
