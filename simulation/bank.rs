@@ -38,8 +38,8 @@ impl Expected {
         match self.bug {
             Bug::CalledFounderFounds => Some("lone-founder"),
             Bug::ReplacedDiskVotes => Some("former-disk"),
-            Bug::LateHeartbeatDropped => Some("three-regions"),
-            Bug::LeaderNeverGivesWay => Some("lasting-cuts"),
+            Bug::ReadersVoteNotCompared => Some("former-leader-of-three"),
+            Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
             Bug::EachRestoreFounds => Some("restore-everywhere"),
             _ => None,
         }
@@ -155,8 +155,8 @@ pub const EXPECTED: &[Expected] = expected! {
     InstanceNotCompared, Mishaps, false, ["agreement", "raft", "alarms"], "A member accepts the messages of another cluster of the same name.";
     CalledFounderFounds, Calm, true, ["scenario"], "A founder with an empty disk founds a cluster, although a leader has contacted it.";
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
-    LateHeartbeatDropped, Calm, true, ["scenario"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
-    LeaderNeverGivesWay, Calm, true, ["scenario"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
+    LateHeartbeatDropped, Calm, false, ["progress"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
+    LeaderNeverGivesWay, Calm, false, ["progress"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
     ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
     EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";
@@ -166,6 +166,19 @@ pub const EXPECTED: &[Expected] = expected! {
     SetInTwoEntries, Sets, false, ["sets"], "A member proposes the claims of a set in two log entries.";
     SetTokensUnchecked, Sets, true, ["sets"], "A member keeps a set whose tokens aren't consecutive.";
     GrantAfterUnknownRequeue, Sets, false, ["sets", "one_owner", "linearizable_locks"], "A member reports a grant after a requeue with an unknown outcome.";
+    ReadersVoteNotCompared, Calm, true, ["scenario"], "A leader takes a follower's request as a confirmation, whatever its vote.";
+    ReadersVoteKept, Calm, true, ["scenario"], "The vote in a follower's request also confirms later reads.";
+    AnyFollowerConfirms, Calm, true, ["scenario"], "One follower's request confirms its read, also among five voters.";
+    OldAnswerConfirms, Calm, false, ["revision_order", "linearizable_keys"], "An answer from before a leader's pause confirms a read after it.";
+    OnlyHashesCompared, Calm, false, ["progress"], "A member whose log differs only in entries without effect isn't quarantined.";
+    FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"], "A founder asks for votes before it takes part.";
+    MinorityFollowerStaysReady, Calm, false, ["agreement"], "The follower of a leader without a majority stays ready.";
+    MutedFollowerStaysReady, Calm, false, ["agreement", "progress"], "A follower that can't call its leader stays ready.";
+    PurgedByTwo, Calm, false, ["progress"], "Both openraft and the upkeep decide how far the log is purged.";
+    StalledSnapshotAwaited, Calm, false, ["progress"], "A leader waits for a snapshot whose transfer stands still.";
+    RequestsOutliveAnswers, Calm, false, ["progress"], "The requests of an abandoned replication stream block the next stream.";
+    StartBeforeRelease, Calm, false, ["progress"], "The simulation starts a server before its old tasks have released sled's file.";
+    FailingDiskNotExcused, Calm, false, ["progress"], "The simulation expects a server to keep running on a disk that fails.";
 };
 
 /// Returns the expected result for a mistake.
@@ -340,6 +353,9 @@ pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Tech
     /// The results of those runs. The searches for most mistakes need the same ones.
     static CONTROLS: Mutex<BTreeMap<Setup, Vec<String>>> = Mutex::new(BTreeMap::new());
 
+    if let Some(kept) = crate::regressions::all().iter().find(|kept| kept.mistake == expected.bug && !expected.quick) {
+        return kept.broken(seed, true).filter(|_| kept.broken(seed, false).is_none()).map(|it| it.checker.to_owned());
+    }
     let verdict = |bug| {
         if let Some(scenario) = expected.scenario().and_then(crate::scenarios::by_name) {
             return Vec::from_iter(scenario.run(seed, bug).err().map(|broken| broken.checker.to_owned()));

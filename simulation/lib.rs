@@ -48,6 +48,10 @@ pub mod watched_log;
 pub mod workload;
 
 #[cfg(madsim)]
+mod availability;
+#[cfg(madsim)]
+pub mod regressions;
+#[cfg(madsim)]
 pub mod scenarios;
 #[cfg(madsim)]
 pub mod trace;

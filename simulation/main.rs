@@ -33,8 +33,7 @@ struct Arguments {
     /// any forty consecutive seeds cover every profile, and 17 of the forty use `default`.
     #[arg(long, value_name = "PROFILE", value_parser = profile)]
     profile: Option<Profile>,
-    /// Inject faults for this many simulated seconds. In a run of a second or two, they can prevent
-    /// the cluster's founding, which then fails the checker `progress`.
+    /// Inject faults for this many simulated seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
     /// Run this seed.

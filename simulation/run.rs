@@ -1,8 +1,8 @@
 //! Runs one seed in one world, in phases:
 //!
 //! 1. The clients work while faults strike the cluster.
-//! 2. A majority of the servers is repaired, and every operation must then work.
-//! 3. The other servers are repaired, and all servers must reach the same state.
+//! 2. A majority of the servers is repaired, and must serve although all other faults last.
+//! 3. The rest is repaired. Every operation must work, and all servers must reach the same state.
 //! 4. In some seeds, a majority of the servers then lose their disks. The cluster must then refuse
 //!    to work.
 
@@ -26,10 +26,11 @@ use ringfence_probes::{Bug, bugs, hit, marks, seeded};
 use tracing::info;
 
 use crate::{
+    availability,
     checkers::{self, Broken, NO_PANIC, Verdict},
     history::{Fault, History, Liveness, Recorder, Time},
     report::{Figures, Run},
-    schedule::{Injector, Profile, Schedule, draw::SECONDS, operator::Operator, simulated::SimulatedTarget},
+    schedule::{Injector, Profile, Schedule, draw::SECONDS, lasting, operator::Operator, simulated::SimulatedTarget},
     techniques::Technique,
     trace::{To, Trace},
     workload::{self, Stop, Weights, Workers, patterns::Fleet},
@@ -40,7 +41,7 @@ use crate::{
 const STUCK_AFTER: Duration = Duration::from_secs(900);
 /// Maximum real time for which a world's simulated clock may stand still, as in a busy loop.
 const REAL_TIME_MAX: Duration = Duration::from_secs(300);
-/// Maximum time for each kind of operation once a majority is repaired.
+/// Maximum time for each kind of operation once everything is repaired.
 const WORKS_WITHIN: Duration = Duration::from_secs(60);
 /// Maximum time for all members to reach the same state once everything is repaired.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
@@ -311,11 +312,15 @@ fn plan(schedule: &Schedule, without: Option<Technique>, real_disks: Option<Path
         clients: schedule.clients,
         seed: schedule.seed,
         snapshot_entries: schedule.snapshot_entries,
+        snapshot_bytes: schedule.snapshot_bytes,
         keep_entries: schedule.keep_entries,
         heartbeat_ms: schedule.heartbeat_ms,
         election_timeout_ms_min: schedule.election_ms,
         election_timeout_ms_max: schedule.election_ms * 2,
         sync_time: Duration::from_micros(schedule.sync_us),
+        round_trip: Duration::from_millis(schedule.round_trip_ms),
+        kbit_per_s: schedule.kbit_per_s,
+        preferred: schedule.preferred,
         real_disks,
         zookeeper: schedule.profile == Profile::ZooKeeper,
         redis: schedule.profile == Profile::Redis,
@@ -337,7 +342,7 @@ async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (Hist
     let weights = Weights::draw(&mut SmallRng::seed_from_u64(schedule.seed));
     let weights = match schedule.profile {
         Profile::Moments => weights.with_every_kind(),
-        Profile::Redis => weights.beside_redis(schedule.seed % 2 == 1),
+        Profile::Redis => weights.beside_redis(!schedule.seed.is_multiple_of(3)),
         Profile::Sets => weights.beside_sets(),
         _ => weights,
     };
@@ -350,22 +355,21 @@ async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (Hist
 
     faults.end();
     info!("no more faults");
-    let core: Vec<u64> = if schedule.profile == Profile::Lies {
-        // Repair all servers, not only a majority. A bare majority couldn't work if it included the
-        // member whose state has diverged.
-        faults.mend_all().await;
-        world.servers()
-    } else {
-        faults.mend_core().await.into_iter().collect()
-    };
-    info!(?core, "a majority is mended");
-    workload::liveness_at(&world, &core, WORKS_WITHIN).await;
+    let mut wrong = Vec::new();
+    // A bare majority couldn't work if it included a member whose state has diverged.
+    let core = if schedule.profile == Profile::Lies { None } else { lasting::mend_core(&world, &faults).await };
+    if core.is_some() {
+        info!(?core, "a majority is mended");
+        if let Err(what) = world.on_client(1, availability::check(world.clone())).await {
+            wrong.push(Broken { checker: "progress", at: world.recorder().now(), what });
+        }
+    }
     faults.mend_all().await;
     info!("everything is mended");
     if let Clients::Workers(workers) = &mut clients {
         workers.finish().await;
     }
-    let mut wrong = Vec::new();
+    workload::liveness_at(&world, &core.unwrap_or_else(|| world.servers()), WORKS_WITHIN).await;
     let operator = faults.target().operator();
     all_replaced(&world, operator).await;
     if world.plan().zookeeper {

@@ -6,11 +6,10 @@ use std::time::Duration;
 use futures::future::select_ok;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::SliceRandom};
 use ringfence_consensus::AlarmKind;
-use ringfence_proto::v1::{PutRequest, RangeRequest, kv_client::KvClient};
 use tokio::time::{sleep, timeout};
 
 use super::steps::{ABOVE, agreed, alarm, same_state};
-use crate::world::{Machine, World, endpoint, until};
+use crate::world::{Machine, World, until};
 
 /// The bounds of docs/guarantees.md, after cut links and after lost entries.
 const AFTER_CUTS: Duration = Duration::from_secs(5);
@@ -96,14 +95,6 @@ async fn expect_service(world: &World, bound: Duration) -> Result<(), String> {
     Ok(())
 }
 
-/// Writes and reads through this member alone.
 async fn serves(id: u64) -> Result<(), String> {
-    let calls = async {
-        let mut kv = KvClient::connect(endpoint(id)).await.map_err(|error| error.to_string())?;
-        let put = PutRequest { key: "key".into(), ..PutRequest::default() };
-        kv.put(put).await.map_err(|status| status.to_string())?;
-        let get = RangeRequest { key: "key".into(), ..RangeRequest::default() };
-        kv.range(get).await.map(drop).map_err(|status| status.to_string())
-    };
-    timeout(Duration::from_secs(1), calls).await.map_err(|_| "no answer".to_owned())?
+    crate::availability::serves(id, Duration::from_secs(1)).await
 }

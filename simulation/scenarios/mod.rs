@@ -19,9 +19,11 @@ use crate::{
 mod change_left_behind;
 mod dead_endpoints;
 mod former_disk;
+mod former_leader;
 mod lasting_faults;
 mod leader_cut_off;
 mod lone_founder;
+mod preferred_leader;
 mod quorum_of_both;
 mod regions;
 mod replication_goes_on;
@@ -125,6 +127,24 @@ pub const ALL: &[Scenario] = &[
         about: "a connected majority serves while random other links stay cut, and only members that serve are ready",
         plan: || default_timeouts(5),
         script: |world| Box::pin(lasting_faults::cuts(world)),
+    },
+    Scenario {
+        name: "former-leader-of-three",
+        about: "a follower of the new leader gets no stale read index from the former one",
+        plan: || default_timeouts(3),
+        script: |world| Box::pin(former_leader::script(world)),
+    },
+    Scenario {
+        name: "former-leader-of-five",
+        about: "a former leader's last follower gets no stale read index from it",
+        plan: || default_timeouts(5),
+        script: |world| Box::pin(former_leader::script(world)),
+    },
+    Scenario {
+        name: "preferred-leader",
+        about: "the member with the highest priority leads, but not while it keeps restarting",
+        plan: || Plan { preferred: 2, ..default_timeouts(3) },
+        script: |world| Box::pin(preferred_leader::script(world)),
     },
     Scenario {
         name: "large-messages-lost",

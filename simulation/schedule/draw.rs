@@ -50,8 +50,12 @@ impl Schedule {
             heartbeat_ms: 100,
             election_ms: 300,
             snapshot_entries: 500,
+            snapshot_bytes: 64 << 20,
             keep_entries: 100,
             sync_us: 500,
+            round_trip_ms: 0,
+            kbit_per_s: 0,
+            preferred: 0,
             faults: Vec::new(),
         }
     }
@@ -73,6 +77,7 @@ impl Schedule {
             ..Self::quiet(seed, profile)
         };
         schedule.servers = profile.servers().unwrap_or(schedule.servers);
+        schedule.geography();
         if profile == Profile::Calm {
             return schedule;
         }
@@ -111,6 +116,18 @@ impl Schedule {
         let timed = |(id, (when, fault))| Timed { id, when, fault };
         schedule.faults = (1..).zip(faults).map(timed).collect();
         schedule
+    }
+
+    /// Draws what lasts for the whole run. Most clusters are near, since those do the most work.
+    fn geography(&mut self) {
+        let mut chance = Chance::new(self.seed, "geography");
+        self.round_trip_ms = match chance.within(0..10) {
+            0..4 => 0,
+            4..7 => chance.log_uniform(3, 40),
+            _ => chance.between(40, self.election_ms.min(300)),
+        };
+        self.kbit_per_s = chance.log_uniform(2000, 100_000);
+        self.preferred = if chance.percent(25) { chance.between(1, self.servers.into()) } else { 0 };
     }
 
     fn millis(&self) -> u64 {

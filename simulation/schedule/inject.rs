@@ -92,6 +92,11 @@ impl<T: Target> Injector<T> {
         core
     }
 
+    /// Repairs the network, the clients and these servers.
+    pub async fn mend(&self, servers: &[Server]) {
+        self.injection.mend_all(servers).await;
+    }
+
     /// Repairs everything.
     pub async fn mend_all(&self) {
         self.injection.mend_all(&self.target().servers()).await;

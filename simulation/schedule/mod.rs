@@ -10,6 +10,7 @@
 //! - [`text`]: the file format of a schedule.
 //! - [`shrink`]: finds the smallest schedule that still fails.
 //! - [`inject`]: injects each fault into a [`target`] at the scheduled time.
+//! - `lasting`: repairs one majority, and makes the other faults permanent.
 //! - [`damage`]: tracks overlapping faults.
 //! - [`links`]: computes which links a fault cuts.
 //! - `injection`: the context that running faults share.
@@ -27,6 +28,8 @@ pub mod fields;
 pub mod inject;
 mod injection;
 mod intensity;
+#[cfg(madsim)]
+pub mod lasting;
 pub mod links;
 mod mishaps;
 mod moments;
@@ -100,10 +103,18 @@ pub struct Schedule {
     pub election_ms: u64,
     /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
+    /// The bytes of entries between two snapshots.
+    pub snapshot_bytes: u64,
     /// How many entries stay in the log although a snapshot covers them.
     pub keep_entries: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_us: u64,
+    /// The longest round trip that distance adds between two servers.
+    pub round_trip_ms: u64,
+    /// The bandwidth of each link between servers; 0 if it is unlimited.
+    pub kbit_per_s: u64,
+    /// The server with a higher `leader_priority`; 0 if there is none.
+    pub preferred: u64,
     /// The faults, in order of their numbers.
     pub faults: Vec<Timed>,
 }

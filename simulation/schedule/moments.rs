@@ -27,7 +27,7 @@ const fn at(happening: Happening, occurrences: u64, strikes_max: u64, faults: Dr
 const MOMENTS: &[Moment] = &[
     at(Happening::WaitBegun, 40, 8, falls_behind),
     at(Happening::WatchHeldUp, 20, 4, falls_behind),
-    at(Happening::PartSent, 200, 8, stream_breaks),
+    at(Happening::PartSent, 40, 8, stream_breaks),
     // Delay the fault until the write has reached the leader's log, so that only the answer is
     // lost.
     Moment { delay_ms: |chance| chance.between(4, 16), ..at(Happening::NumberedWriteSent, 12, 2, no_leader_for_long) },
@@ -68,7 +68,8 @@ impl Schedule {
             (self.snapshot_entries, self.keep_entries) = (chance.log_uniform(20, 80), chance.log_uniform(1, 4) - 1);
         }
         for moment in MOMENTS {
-            if !chance.percent(40) {
+            let is_certain = self.profile == Profile::Moments && moment.happening == Happening::PartSent;
+            if !chance.percent(40) && !is_certain {
                 continue;
             }
             faults.extend(moment.cause.map(|cause| cause(&mut chance, self)));

@@ -146,15 +146,19 @@ impl Schedule {
             "heartbeat_ms" => self.heartbeat_ms = number(value)?,
             "election_ms" => self.election_ms = number(value)?,
             "snapshot_entries" => self.snapshot_entries = number(value)?,
+            "snapshot_bytes" => self.snapshot_bytes = number(value)?,
             "keep_entries" => self.keep_entries = number(value)?,
             "sync_us" => self.sync_us = number(value)?,
+            "round_trip_ms" => self.round_trip_ms = number(value)?,
+            "kbit_per_s" => self.kbit_per_s = number(value)?,
+            "preferred" => self.preferred = number(value)?,
             _ => return Err(format!("`{name}` is no setting")),
         }
         Ok(())
     }
 
     /// The settings that are numbers, with their names.
-    fn numbers(&self) -> [(&'static str, u64); 10] {
+    fn numbers(&self) -> [(&'static str, u64); 14] {
         [
             ("seed", self.seed),
             ("servers", self.servers.into()),
@@ -164,8 +168,12 @@ impl Schedule {
             ("heartbeat_ms", self.heartbeat_ms),
             ("election_ms", self.election_ms),
             ("snapshot_entries", self.snapshot_entries),
+            ("snapshot_bytes", self.snapshot_bytes),
             ("keep_entries", self.keep_entries),
             ("sync_us", self.sync_us),
+            ("round_trip_ms", self.round_trip_ms),
+            ("kbit_per_s", self.kbit_per_s),
+            ("preferred", self.preferred),
         ]
     }
 }

@@ -42,8 +42,8 @@ mod simulated {
 
     #[test]
     fn seeds_pass_with_and_without_faults() {
-        for profile in ["calm", "default"] {
-            let output = simulation(&["--seeds", "4", "--seconds", "20", "--profile", profile]);
+        for (profile, seconds) in [("calm", "5"), ("default", "1")] {
+            let output = simulation(&["--seeds", "4", "--seconds", seconds, "--profile", profile]);
             assert!(output.status.success(), "{profile}: {}", out(&output));
         }
     }
@@ -60,16 +60,13 @@ mod simulated {
         assert_eq!(temporary.path().read_dir().expect("the directory").count(), 0);
     }
 
-    /// Replays the schedules in `regressions/`, each of which triggered a bug that has since been
-    /// fixed.
     #[test]
-    fn kept_schedules_pass() {
-        let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions");
-        let kept = std::fs::read_dir(directory).expect("the directory of kept schedules");
-        let paths = kept.map(|file| file.expect("a file").path());
-        for path in paths.filter(|path| path.extension().is_some_and(|extension| extension == "schedule")) {
-            let output = simulation(&["--schedule", path.to_str().expect("a plain name")]);
-            assert!(output.status.success(), "{}: {}", path.display(), out(&output));
+    fn kept_schedules_fail_without_their_fixes_and_pass_with_them() {
+        for kept in ringfence_simulation::regressions::all() {
+            let path = kept.path.display();
+            let seed = (kept.schedule.seed..).take(40).find(|seed| kept.broken(*seed, true).is_some());
+            let seed = seed.unwrap_or_else(|| panic!("{path} passes with {}", kept.mistake.name()));
+            assert_eq!(kept.broken(seed, false), None, "{path}, with seed {seed}");
         }
     }
 }

@@ -13,6 +13,7 @@ use std::{
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_probes::hooks::{Fate, Message, Transit};
 
+use super::plan::Plan;
 use crate::history::Machine;
 
 /// The latency of a segment in microseconds, the same as that of messages.
@@ -75,6 +76,10 @@ pub struct Disturbance {
 /// The state of the network beyond what madsim keeps.
 pub(super) struct Net {
     chance: SmallRng,
+    round_trip: Duration,
+    kbit_per_s: u64,
+    /// When each link between servers has sent all its bytes.
+    busy_until: BTreeMap<(u64, u64), Duration>,
     pub(super) faults: MessageFaults,
     pub(super) slow: BTreeMap<(Machine, Machine), Duration>,
     /// How long each server's disk syncs take. A slow sync delays entries, just as a slow link
@@ -94,10 +99,13 @@ pub(super) struct Net {
 }
 
 impl Net {
-    pub(super) fn new(seed: u64) -> Self {
-        let chance = SmallRng::seed_from_u64(seed ^ 0x6e65_7477_6f72_6b73);
+    pub(super) fn new(plan: &Plan) -> Self {
+        let chance = SmallRng::seed_from_u64(plan.seed ^ 0x6e65_7477_6f72_6b73);
         Self {
             chance,
+            round_trip: plan.round_trip,
+            kbit_per_s: plan.kbit_per_s,
+            busy_until: BTreeMap::new(),
             faults: MessageFaults::default(),
             slow: BTreeMap::new(),
             syncs: BTreeMap::new(),
@@ -119,7 +127,27 @@ impl Net {
         let slowest = links.map(|(_, late)| *late).max().unwrap_or_default();
         let sync = self.syncs.values().copied().max().unwrap_or_default();
         let apply = self.applies.values().copied().max().unwrap_or_default();
-        (slowest + late + sync + apply, odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty())
+        (
+            self.round_trip + slowest + late + sync + apply,
+            odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty(),
+        )
+    }
+
+    /// Servers sit in three regions, which are one, two and three thirds of the longest round trip
+    /// apart. Only requests are delayed, so they bear the whole round trip.
+    fn distance(&self, from: Machine, to: u64) -> Duration {
+        match from {
+            Machine::Server(from) if from % 3 != to % 3 => self.round_trip * (from % 3 + to % 3) as u32 / 3,
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Queues bytes on a link, and returns the time until they have left.
+    pub(super) fn send_time(&mut self, link: (u64, u64), bytes: usize, now: Duration) -> Duration {
+        let time = Duration::from_micros((bytes as u64 * 8000).checked_div(self.kbit_per_s).unwrap_or(0));
+        let until = self.busy_until.entry(link).or_default();
+        *until = now.max(*until) + time;
+        *until - now
     }
 
     /// Draws a message's fate.
@@ -146,10 +174,11 @@ impl Net {
             fate => fate,
         };
         let slow = self.slow.get(&(from, to)).copied().unwrap_or_default();
+        let far = self.distance(from, message.to);
         let (fate, name) = match fate {
-            Fate::Deliver if slow.is_zero() => return Fate::Deliver,
-            Fate::Deliver => (Fate::Delay(slow), "slow"),
-            Fate::Delay(late) => (Fate::Delay(late + slow), "delayed"),
+            Fate::Deliver if slow.is_zero() => return if far.is_zero() { Fate::Deliver } else { Fate::Delay(far) },
+            Fate::Deliver => (Fate::Delay(slow + far), "slow"),
+            Fate::Delay(late) => (Fate::Delay(late + slow + far), "delayed"),
             Fate::Twice(late) => (Fate::Twice(late), "twice"),
             Fate::Lose => (Fate::Lose, "lost"),
             Fate::LoseAnswer => (Fate::LoseAnswer, "answer lost"),

@@ -61,6 +61,12 @@ impl hooks::World for WorldHooks {
         world.inner().net.applies.get(&id).copied().unwrap_or_default()
     }
 
+    fn send_time(&self, to: u64, bytes: usize) -> Duration {
+        let (Some(world), Some(Machine::Server(from))) = (self.world(), here()) else { return Duration::ZERO };
+        let now = Duration::from_nanos(world.recorder().now());
+        world.inner().net.send_time((from, to), bytes, now)
+    }
+
     fn applies(&self) {
         if let (Some(world), Some(Machine::Server(id))) = (self.world(), here()) {
             world.misapply_if_due(id);

@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 use madsim::task::NodeId;
 use ringfence_consensus::{Consensus as _, Member, Membership as _};
 use ringfence_core::levels::LEVEL_TREE;
-use ringfence_probes::{hit, hooks::Happening, marks};
-use ringfence_raft::{DataPlace, MemoryDisk};
+use ringfence_probes::{hit, hooks::Happening, marks, plant};
+use ringfence_raft::{DataPlace, MemoryDisk, Node};
 use ringfence_replica::Replica;
 use ringfence_server::{config::Settings, server::Server};
 use tokio::sync::oneshot;
@@ -190,7 +190,7 @@ impl World {
             server.paused = false;
             server.off = false;
             server.failure = None;
-            server.excused = server.disk.is_failing();
+            server.excused = server.disk.is_failing() && !plant!(FailingDiskNotExcused);
             server.stop = Some(stop);
             (node, server.life, self.settings(id, server), stopped)
         };
@@ -331,8 +331,13 @@ impl World {
     /// Returns true if the server runs, and may vote and acknowledge entries.
     #[must_use]
     pub fn takes_part(&self, id: u64) -> bool {
-        let node = self.inner().servers.get(&id).and_then(|server| server.node.clone());
-        node.is_some_and(|node| node.status().waits_for.is_none())
+        self.node(id).is_some_and(|node| node.status().waits_for.is_none())
+    }
+
+    /// Returns a running server's Raft node.
+    #[must_use]
+    pub fn node(&self, id: u64) -> Option<Node> {
+        self.inner().servers.get(&id)?.node.clone()
     }
 
     /// Cleans up after a server has stopped.
@@ -368,10 +373,12 @@ impl World {
         settings.node.election_timeout_ms_min = plan.election_timeout_ms_min;
         settings.node.election_timeout_ms_max = plan.election_timeout_ms_max;
         settings.node.snapshot_entries = plan.snapshot_entries;
+        settings.node.snapshot_bytes = plan.snapshot_bytes;
         settings.node.keep_entries = plan.keep_entries;
+        settings.node.leader_priority = u32::from(plan.preferred == id);
         settings.node.level = server.level;
         settings.zookeeper.listen = (plan.zookeeper && server.level >= LEVEL_TREE).then(|| zookeeper_address(id));
-        settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(5);
+        settings.zookeeper.linearizable_reads = plan.seed.is_multiple_of(3);
         settings.redis.listen = (plan.redis && server.level >= LEVEL_TREE).then(|| redis_address(id));
         server.setup.adjust(&mut settings);
         settings
@@ -380,7 +387,7 @@ impl World {
 
 /// Runs a server on its own machine, from its start until it stops.
 async fn live(world: World, id: u64, life: u32, settings: Settings, stop: oneshot::Receiver<oneshot::Sender<()>>) {
-    if world.plan().real_disks.is_some() {
+    if world.plan().real_disks.is_some() && !plant!(StartBeforeRelease) {
         // A restart only marks the old tasks as killed. Until madsim has dropped them, they hold
         // the lock on the database's file.
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -426,6 +433,7 @@ async fn watch_leadership(world: &World, id: u64, server: &Server) {
     loop {
         let term = history::term(seen.term, id);
         if seen.is_me {
+            assert!(!server.node().is_apart(), "server {id} leads before it takes part");
             world.recorder().begins_to_lead(id, term);
             let newer = {
                 let mut inner = world.inner();

@@ -75,6 +75,7 @@ impl World {
         for id in 1..=u64::from(plan.servers) {
             world.add_server(id, false);
         }
+        world.note_weather();
         let sampler = world.clone();
         tokio::spawn(async move {
             loop {

@@ -44,6 +44,12 @@ impl World {
         self.note_weather();
     }
 
+    /// Returns true if any link drops entries.
+    #[must_use]
+    pub fn drops_large(&self) -> bool {
+        !self.inner().net.narrow.is_empty()
+    }
+
     /// Sets the duration of a server's syncs. Returns false if there is no such server.
     pub fn sync_time(&self, id: u64, time: Duration) -> bool {
         let Some(disk) = self.disk(id) else { return false };
@@ -88,6 +94,19 @@ impl World {
     #[must_use]
     pub fn cuts(&self) -> usize {
         self.inner().net.cut.len()
+    }
+
+    /// Returns the links between servers that are cut or slow, with the delays of the slow ones.
+    #[must_use]
+    pub fn broken_links(&self) -> Vec<(u64, u64, Option<Duration>)> {
+        let net = &self.inner().net;
+        let all =
+            net.cut.iter().map(|link| (link, None)).chain(net.slow.iter().map(|(link, late)| (link, Some(*late))));
+        all.filter_map(|(link, late)| match *link {
+            (Machine::Server(from), Machine::Server(to)) => Some((from, to, late)),
+            _ => None,
+        })
+        .collect()
     }
 
     /// Repairs all links, and lets all messages arrive.

@@ -19,6 +19,8 @@ pub struct Plan {
     pub seed: u64,
     /// The number of entries between two snapshots.
     pub snapshot_entries: u64,
+    /// The bytes of entries between two snapshots.
+    pub snapshot_bytes: u64,
     /// The number of entries that the log retains from before the latest snapshot.
     pub keep_entries: u64,
     /// The interval of a leader's heartbeats.
@@ -29,6 +31,12 @@ pub struct Plan {
     pub election_timeout_ms_max: u64,
     /// The duration of a sync on a healthy disk.
     pub sync_time: Duration,
+    /// The longest round trip that distance adds between two servers.
+    pub round_trip: Duration,
+    /// The bandwidth of each link between servers; 0 if it is unlimited.
+    pub kbit_per_s: u64,
+    /// The server with a higher `leader_priority`; 0 if there is none.
+    pub preferred: u64,
     /// If set, the logs are in real sled databases in this directory, instead of on simulated
     /// disks. All written data then survives a kill, and the history doesn't record the disks'
     /// contents.
@@ -62,11 +70,15 @@ impl Default for Plan {
             clients: 5,
             seed: 1,
             snapshot_entries: 500,
+            snapshot_bytes: 64 << 20,
             keep_entries: 100,
             heartbeat_ms: 100,
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 600,
             sync_time: Duration::from_millis(1),
+            round_trip: Duration::ZERO,
+            kbit_per_s: 0,
+            preferred: 0,
             real_disks: None,
             zookeeper: false,
             redis: false,

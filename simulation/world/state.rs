@@ -133,7 +133,7 @@ impl World {
             servers: BTreeMap::new(),
             led: (0, 0),
             drift: BTreeMap::new(),
-            net: Net::new(plan.seed),
+            net: Net::new(plan),
             listeners: Vec::new(),
             happened: BTreeMap::new(),
             terms: BTreeMap::new(),

@@ -255,6 +255,32 @@ bank! {
     /// A member reports a lock set as granted although its attempt to requeue the set had an
     /// unknown outcome.
     GrantAfterUnknownRequeue = "grant-after-unknown-requeue",
+    /// A leader takes a follower's request as a confirmation, whatever its vote.
+    ReadersVoteNotCompared = "readers-vote-not-compared",
+    /// The vote in a follower's request also confirms later reads.
+    ReadersVoteKept = "readers-vote-kept",
+    /// One follower's request confirms its read, also among five voters.
+    AnyFollowerConfirms = "any-follower-confirms",
+    /// An answer from before a leader's pause confirms a read after it.
+    OldAnswerConfirms = "old-answer-confirms",
+    /// A member whose log differs only in entries without effect isn't quarantined.
+    OnlyHashesCompared = "only-hashes-compared",
+    /// A founder asks for votes before it takes part.
+    FounderAsksForVotes = "founder-asks-for-votes",
+    /// The follower of a leader without a majority stays ready.
+    MinorityFollowerStaysReady = "minority-follower-stays-ready",
+    /// A follower that can't call its leader stays ready.
+    MutedFollowerStaysReady = "muted-follower-stays-ready",
+    /// Both openraft and the upkeep decide how far the log is purged.
+    PurgedByTwo = "purged-by-two",
+    /// A leader waits for a snapshot whose transfer stands still.
+    StalledSnapshotAwaited = "stalled-snapshot-awaited",
+    /// The requests of an abandoned replication stream block the next stream.
+    RequestsOutliveAnswers = "requests-outlive-answers",
+    /// The simulation starts a server before its old tasks have released sled's file.
+    StartBeforeRelease = "start-before-release",
+    /// The simulation expects a server to keep running on a disk that fails.
+    FailingDiskNotExcused = "failing-disk-not-excused",
 }
 
 thread_local! {

@@ -119,6 +119,10 @@ pub trait World {
     fn apply_time(&self) -> Duration {
         Duration::ZERO
     }
+    /// Sends this many bytes to a server, and returns the time until they have left the link.
+    fn send_time(&self, _to: u64, _bytes: usize) -> Duration {
+        Duration::ZERO
+    }
     /// Reports that the current server is about to apply entries.
     fn applies(&self);
     /// Returns the delay with which the current server learns that a read is confirmed.
@@ -171,6 +175,12 @@ pub fn happened(happening: Happening) {
 #[must_use]
 pub fn apply_time() -> Duration {
     ask(|world| world.apply_time())
+}
+
+/// See [`World::send_time`].
+#[must_use]
+pub fn send_time(to: u64, bytes: usize) -> Duration {
+    ask(|world| world.send_time(to, bytes))
 }
 
 /// See [`World::applies`].

@@ -4,7 +4,7 @@ use std::future::Future;
 
 use madsim::{task::spawn, time::sleep};
 
-use crate::hooks::{Fate, Happening, Message, applies, apply_time, confirm_time, fate, happened, part_gap};
+use crate::hooks::{Fate, Happening, Message, applies, apply_time, confirm_time, fate, happened, part_gap, send_time};
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees. A
 /// delayed message is still delivered if the sender stops waiting or crashes. The sender gets
@@ -46,7 +46,12 @@ where
 
 /// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or forever if
 /// the message hangs. Returns false if the stream breaks at this message.
-pub async fn pass_in_order(kind: &'static str, to: u64) -> bool {
+pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
+    let time = send_time(to, bytes);
+    // madsim rounds shorter sleeps up.
+    if time.as_millis() > 0 {
+        sleep(time).await;
+    }
     match fate(Message { kind, from: 1, to }) {
         Fate::Deliver => true,
         Fate::Delay(late) | Fate::Twice(late) => {

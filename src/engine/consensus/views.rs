@@ -92,9 +92,6 @@ pub struct Proposed {
     pub term: u64,
     /// One result for each request of the entry, in order.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// The number of callers that the entry unblocks, including waiters whose claims from earlier
-    /// entries are granted by this entry; see [`ringfence_core::Outcome::unblocked_callers`].
-    pub unblocked: usize,
 }
 
 /// A membership change or leadership transfer.

@@ -42,16 +42,6 @@ pub struct Outcome {
     pub compacted: Option<Arc<Change>>,
 }
 
-impl Outcome {
-    /// Counts the callers that this entry unblocks: one for each granted claim, and one for each
-    /// reply. A reply to a claim doesn't count, because its caller may still have to wait for the
-    /// grant.
-    pub fn unblocked_callers(&self) -> usize {
-        let answered = self.replies.iter().filter(|reply| !matches!(reply, Ok(Reply::Claimed(_))));
-        answered.count() + self.granted.len()
-    }
-}
-
 /// A claim that was granted, or that ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grant {

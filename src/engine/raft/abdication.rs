@@ -115,7 +115,8 @@ impl Abdication {
             stuck = if has_moved || last <= committed || matched > matched_max { 0 } else { stuck + 1 };
             matched_max = matched_max.max(matched);
             let longest = self.pool.traffic().take_longest();
-            transfer = if stuck == 0 { longest } else { transfer.max(longest) };
+            // An earlier entry may commit while a large one is still on its way.
+            transfer = longest.max(if stuck == 0 { transfer.saturating_sub(pause) } else { transfer });
             if lost > CHECKS {
                 return (Cause::NoMajority, now);
             }

@@ -17,7 +17,7 @@ use ringfence_replica::Stopping;
 
 use super::{
     handle::Raft,
-    network::{confirmations::Confirmations, pool::Pool},
+    network::pool::Pool,
     newcomer::{check_addresses, expect_itself},
     runtime::Runtime,
     types::{Addresses, LogId, TypeConfig},
@@ -55,8 +55,6 @@ pub struct Administrator {
     pub raft: Raft,
     /// The connections to the other members.
     pub pool: Pool,
-    /// Confirms this member's leadership with a majority.
-    pub confirmations: Confirmations,
     /// The maximum time that a change waits for a quorum.
     pub timeout: Duration,
     /// A member that doesn't answer within this time counts as unreachable.

@@ -36,6 +36,7 @@ mod node;
 mod one_step;
 mod participation;
 mod payload;
+mod preference;
 mod promotion;
 mod quorum;
 #[cfg(madsim)]

@@ -1,7 +1,8 @@
 //! Planted bugs that need more than one line of code. The simulation switches these bugs on to
 //! prove that its checkers find them.
 
-use openraft::ChangeMembers;
+use openraft::{ChangeMembers, ReadPolicy};
+use ringfence_consensus::ReadIndexError;
 
 use super::{
     admin::Administrator,
@@ -10,6 +11,12 @@ use super::{
 };
 
 impl Administrator {
+    /// Planted bug: confirms a read by openraft's record of when a majority last answered.
+    pub async fn openrafts_read_index(&self) -> Result<u64, ReadIndexError> {
+        let read = self.raft.get_read_log_id(ReadPolicy::LeaseRead).await;
+        read.map(|(read, _)| read.index()).map_err(|_| ReadIndexError::NoQuorum)
+    }
+
     /// Planted bug: returns a change that promotes `id` and also removes another voter, though
     /// never this node. `one_step` then makes the change skip the joint configuration.
     pub fn swap_voter(&self, id: u64) -> ChangeMembers<u64, Addresses> {

@@ -59,6 +59,8 @@ pub struct NodeSettings {
     /// The longest election timeout, in milliseconds. Each node picks a random timeout between the
     /// two limits.
     pub election_timeout_ms_max: u64,
+    /// A leader hands over to a healthy voter with a higher priority.
+    pub leader_priority: u32,
     /// The number of applied entries after which the next snapshot is built.
     pub snapshot_entries: u64,
     /// The next snapshot is built once this many bytes have been appended to the log, even if there
@@ -106,6 +108,7 @@ impl NodeSettings {
             heartbeat_ms: 100,
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 500,
+            leader_priority: 0,
             snapshot_entries: 100_000,
             snapshot_bytes: 64 << 20,
             keep_entries: 10_000,
@@ -144,6 +147,11 @@ impl NodeSettings {
             // `network::client` raises an alarm about the loss.
             allow_log_reversion: Some(true),
             ..Config::default()
+        };
+        #[cfg(madsim)]
+        let config = match ringfence_probes::plant!(PurgedByTwo) {
+            true => Config { max_in_snapshot_log_to_keep: self.keep_entries, ..config },
+            false => config,
         };
         config.validate().map_err(|error| StartError::Settings(error.to_string()))
     }

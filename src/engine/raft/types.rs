@@ -46,7 +46,4 @@ pub type Flushed = openraft::storage::IOFlushed<TypeConfig>;
 pub struct Applied {
     /// One reply for each request in the entry.
     pub replies: Vec<Result<Reply, Refusal>>,
-    /// The number of waiting callers that the entry unblocks. See
-    /// [`ringfence_core::Outcome::unblocked_callers`].
-    pub unblocked: usize,
 }

@@ -2,16 +2,13 @@
 //! revision.
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
-//! see each entry once, in order. The crate also has three helpers that both raft and the service
-//! need: the server's [stop signal](Stopping), the [batch delay](BatchDelay), and [`blocking()`],
-//! which runs blocking work.
+//! see each entry once, in order. The crate also has two helpers that both raft and the service
+//! need: the server's [stop signal](Stopping), and [`blocking()`], which runs blocking work.
 
-mod batch_delay;
 mod blocking;
 mod replica;
 mod waits;
 
-pub use batch_delay::{BatchDelay, MANY};
 pub use blocking::blocking;
 pub use replica::{Observer, Replica};
 pub use ringfence_stopping::Stopping;

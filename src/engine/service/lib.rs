@@ -65,6 +65,7 @@ pub mod members;
 mod memory;
 #[cfg(madsim)]
 mod mistakes;
+mod pace;
 pub mod proposer;
 pub mod quotas;
 #[cfg(not(madsim))]

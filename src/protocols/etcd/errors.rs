@@ -158,3 +158,14 @@ pub fn read_error(error: &ReadError) -> Status {
     }
     .into()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unknown_outcome_is_unavailable_as_in_etcd() {
+        let status = write_error(&WriteError::Unknown);
+        assert_eq!((status.code(), status.message()), (Code::Unavailable, "etcdserver: request timed out"));
+    }
+}

@@ -39,7 +39,7 @@ use crate::{
     admin::Administrator,
     alarms::{alarm, named},
     majority::has_majorities,
-    network::{admission::Admission, compare},
+    network::{admission::Admission, compare, confirmations::Unconfirmed},
     participation::Stage,
     runtime::Runtime,
 };
@@ -169,7 +169,8 @@ impl Comparison {
         if !leads || last.is_some_and(|last| last.index >= index) {
             return false;
         }
-        let confirmed = self.inner.administrator.confirmations.read_index(raft, ANSWER_TIMEOUT);
+        let confirmed =
+            async { Unconfirmed::take(raft).await?.confirm(&self.inner.administrator.pool, ANSWER_TIMEOUT).await };
         if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(_))) {
             return false;
         }

@@ -78,9 +78,11 @@ impl Log {
                 self.records.split_off(from);
             }
             Write::Remove { indexes } => {
-                let kept = self.records.split_off(&indexes.end);
-                self.records.split_off(&indexes.start);
-                self.records.extend(kept);
+                while let Some((&index, _)) =
+                    self.records.range(indexes.start..).next().filter(|it| *it.0 < indexes.end)
+                {
+                    self.records.remove(&index);
+                }
             }
         }
     }

@@ -15,7 +15,6 @@ use bytes::Bytes;
 mod budget;
 mod chunks;
 pub mod disk;
-mod io_threads;
 pub(crate) mod layout;
 pub mod memory;
 pub mod rules;

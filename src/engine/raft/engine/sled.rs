@@ -43,7 +43,6 @@ use super::{
     Flaw, Mark, Write, beside,
     budget::Budget,
     chunks::{Joined, LENGTH_BYTES, key, parse_key},
-    io_threads,
     rules::{Rule, kept},
 };
 use crate::{failure::is_full, snapshots::files::sync_parent};
@@ -142,12 +141,6 @@ impl Database {
             database.digest = database.digest.wrapping_add(checksum(&key, Some(&value)));
         }
         database.db.flush()?;
-        // Don't park sled's threads in tests or in simulation. Unit tests open many databases in
-        // one process, the power-cut tests break rule 5, and the simulation controls all threads
-        // itself.
-        if !cfg!(any(test, feature = "broken-rules", madsim)) {
-            io_threads::park_spare(|| database.db.flush_async());
-        }
         if kept(Rule::OpenSynced) {
             sync_all(path)?;
         }

@@ -158,6 +158,11 @@ impl LogStore {
         index.purged.is_none() && index.last.is_none()
     }
 
+    /// The durable vote. This member has granted no newer vote, and followed no newer leader.
+    pub fn vote(&self) -> Option<Vote> {
+        self.shared.index.lock().vote
+    }
+
     /// Forgets the vote in memory. The vote on disk stays until the next vote overwrites it.
     pub fn forget_vote(&self) {
         self.shared.index.lock().vote = None;
@@ -353,7 +358,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.shared.index.lock().vote)
+        Ok(self.vote())
     }
 }
 

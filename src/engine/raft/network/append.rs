@@ -20,13 +20,11 @@ use openraft::raft::AppendEntriesRequest;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use prost::Message as _;
-use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
+use ringfence_proto::peer as pb;
 use tokio::{sync::oneshot, time::Sleep};
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
-    commit_notice::with_commit_notices,
-    confirmations::{Confirmations, Stamp},
     convert,
     traffic::{Traffic, transfer_time},
 };
@@ -64,21 +62,20 @@ pub async fn open<S>(
     sender: pb::Sender,
     requests: S,
     reply_timeout: Duration,
-    confirmations: Confirmations,
     traffic: Traffic,
 ) -> Result<impl Stream<Item = Result<pb::AppendResponse, Status>> + Send, Status>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let in_flight = InFlight::default();
-    let (sent, stamps) = (in_flight.clone(), confirmations.clone());
+    let sent = in_flight.clone();
     let purged = Arc::new(AtomicBool::new(false));
     let requests = UntilPurged { requests, purged: purged.clone() };
-    let messages = with_commit_notices(requests).map(move |request| {
+    let messages = requests.fuse().map(move |request| {
         let message = convert::append_request_to(&request, Some(sender));
         let bytes = message.encoded_len();
         traffic.sends(bytes);
-        sent.add(stamps.stamp(&request.vote), bytes);
+        sent.add(bytes);
         message
     });
     let (requests_guard, given_up) = oneshot::channel();
@@ -93,8 +90,6 @@ where
     let answers = Answers {
         answers,
         in_flight,
-        member: sender.to,
-        confirmations,
         purged,
         reply_timeout,
         deadline_timer: deadline_timer(reply_timeout),
@@ -140,7 +135,11 @@ pub fn until<T: Send + 'static>(
     let messages = futures::stream::unfold((given_up, messages), |(mut given_up, mut messages)| async move {
         tokio::select! {
             biased;
-            _ = &mut given_up => None,
+            _ = &mut given_up => {
+                #[cfg(madsim)]
+                ringfence_probes::plant!(RequestsOutliveAnswers => std::future::pending::<()>().await);
+                None
+            }
             message = messages.next() => Some((message?, (given_up, messages))),
         }
     });
@@ -149,16 +148,17 @@ pub fn until<T: Send + 'static>(
 
 /// In simulation, may delay messages or end the stream early, but never reorders messages.
 #[cfg(madsim)]
-pub fn in_order<T: Send + 'static>(
+pub fn in_order<T: prost::Message + 'static>(
     kind: &'static str,
     to: u64,
     messages: impl Stream<Item = T> + Send + 'static,
 ) -> impl Stream<Item = T> + Send + Unpin + 'static {
-    let passed = futures::stream::unfold(Box::pin(messages), move |mut messages| async move {
-        let message = messages.next().await?;
-        ringfence_probes::messages::pass_in_order(kind, to).await.then_some((message, messages))
+    /// The messages that travel at once, like TCP's window.
+    const WINDOW: usize = 64;
+    let passed = messages.map(move |message| async move {
+        ringfence_probes::messages::pass_in_order(kind, to, message.encoded_len()).await.then_some(message)
     });
-    Box::pin(passed)
+    Box::pin(passed.buffered(WINDOW).scan((), |(), message| std::future::ready(message)))
 }
 
 /// The unanswered requests, the oldest first.
@@ -171,21 +171,19 @@ struct Unanswered {
     /// When the request was sent, or the one before it was answered.
     since: Instant,
     bytes: usize,
-    stamp: Stamp,
 }
 
 impl InFlight {
-    fn add(&self, stamp: Stamp, bytes: usize) {
-        self.requests.lock().push_back(Unanswered { since: Instant::now(), bytes, stamp });
+    fn add(&self, bytes: usize) {
+        self.requests.lock().push_back(Unanswered { since: Instant::now(), bytes });
     }
 
-    fn settle(&self) -> Option<Stamp> {
+    fn settle(&self) {
         let mut requests = self.requests.lock();
-        let answered = requests.pop_front()?;
+        requests.pop_front();
         if let Some(next) = requests.front_mut() {
             next.since = Instant::now();
         }
-        Some(answered.stamp)
     }
 
     fn is_overdue(&self, timeout: Duration) -> bool {
@@ -199,8 +197,6 @@ impl InFlight {
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
     in_flight: InFlight,
-    member: u64,
-    confirmations: Confirmations,
     /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
@@ -217,10 +213,7 @@ impl Answers {
                 biased;
                 answer = self.answers.next() => return match answer {
                     Some(Ok(answer)) => {
-                        let is_accepted = matches!(answer.result, Some(Outcome::Partial(_) | Outcome::Conflict(_)));
-                        if let Some(stamp) = self.in_flight.settle().filter(|_| is_accepted) {
-                            self.confirmations.record(self.member, stamp);
-                        }
+                        self.in_flight.settle();
                         Some(Ok(answer))
                     }
                     // End the stream with an error. If the stream ended normally, openraft would

@@ -2,15 +2,10 @@
 
 use std::{
     future::Future,
-    io::Read,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use futures::{Stream, StreamExt};
 use openraft::{
     AnyError, OptionalSend,
@@ -25,18 +20,14 @@ use openraft::{
 use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream};
 use ringfence_consensus::AlarmKind;
 use ringfence_proto::peer as pb;
-use ringfence_replica::blocking;
-use tokio::sync::Notify;
-use tonic::{Request, Status, transport::Channel};
+use tonic::{Status, transport::Channel};
 
 use super::{
-    SNAPSHOT_CHUNK_BYTES, append,
-    confirmations::Confirmations,
-    convert,
+    append, convert,
     heartbeats::Heartbeats,
     pool::{Lane, Pool},
     search::{Follower, Search},
-    traffic::transfer_time,
+    snapshot::send_snapshot,
     trouble::reason,
 };
 use crate::{
@@ -54,13 +45,6 @@ use crate::{
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
-
-/// How long a snapshot transfer may go without progress before it is abandoned. This must exceed
-/// the time that the receiver needs to sync and install the snapshot after receiving the last
-/// chunk.
-const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
-/// The chunks that may still be on their way when the transport has taken the last one.
-const SNAPSHOT_CHUNKS_BUFFERED: usize = 6;
 
 /// How long the alarm stays raised after a follower has lost entries. This is long enough for an
 /// alert to reach an operator.
@@ -81,8 +65,6 @@ pub struct Network {
     pub reply_timeout: Duration,
     /// Used to raise an alarm when a follower has lost entries.
     pub alarms: Alarms,
-    /// Records which requests the members have accepted.
-    pub confirmations: Confirmations,
 }
 
 /// openraft's client for one member.
@@ -242,7 +224,10 @@ impl Link {
         // Don't request votes before this member takes part in Raft. Other founders rely on the
         // fact that a member at an earlier stage has never been leader and has acknowledged
         // nothing.
-        if self.network.participation.stage() != Stage::TakesPart {
+        let takes_part = self.network.participation.stage() == Stage::TakesPart;
+        #[cfg(madsim)]
+        let takes_part = takes_part || ringfence_probes::plant!(FounderAsksForVotes);
+        if !takes_part {
             return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
         }
         let request = pb::VoteRequest {
@@ -281,21 +266,16 @@ impl RaftNetworkV2<TypeConfig> for Link {
         // comes soon.
         let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
         entered.map_err(|_| rpc_error(&not_now()))?;
-        let stamp = self.network.confirmations.stamp(&rpc.vote);
         let request = convert::append_request_to(&rpc, self.sender());
         let client = self.network.pool.call_client(&self.address, self.lane);
         let mut client = client.map_err(|status| rpc_error(&status))?;
-        let (pool, confirmations) = (self.network.pool.clone(), self.network.confirmations.clone());
+        let pool = self.network.pool.clone();
         let (target, address, timeout) =
             (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
         let call = Box::pin(async move {
             let answer = within(timeout, ask!("append", target, client.append(request))).await;
             let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?);
-            let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
-            if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                confirmations.record(target, stamp);
-            }
-            Ok(answer)
+            answer.map_err(|error| Status::internal(error.to_string()))
         });
         let answer = self.heartbeats.send(rpc.prev_log_id, option.soft_ttl(), call).await;
         let answer = answer.map_err(|status| rpc_error(&status))?;
@@ -334,9 +314,9 @@ impl RaftNetworkV2<TypeConfig> for Link {
                 return Ok(futures::stream::iter(answer).boxed());
             }
             let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
-            let (sender, confirmations) = (self.network.pool.sender(self.target), self.network.confirmations.clone());
+            let sender = self.network.pool.sender(self.target);
             let (timeout, traffic) = (self.network.reply_timeout, self.network.pool.traffic().clone());
-            let opened = append::open(transport, sender, input, timeout, confirmations, traffic).await;
+            let opened = append::open(transport, sender, input, timeout, traffic).await;
             let replies = self.record_attempt(opened)?;
             let link: &'s Self = self;
             let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
@@ -415,72 +395,6 @@ impl RaftNetworkV2<TypeConfig> for Link {
     fn backoff(&self) -> Option<Backoff> {
         let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
         Some(Backoff::new(pauses))
-    }
-}
-
-/// Sends the header, with the file's length filled in, and then the snapshot file.
-async fn send_snapshot(
-    mut client: pb::peer_client::PeerClient<Channel>,
-    header: pb::SnapshotStart,
-    snapshots: Snapshots,
-    file: Box<SnapshotFile>,
-) -> Result<Vote, Status> {
-    let opened = blocking(move || snapshots.bytes(&file)).await;
-    let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
-    #[cfg(madsim)]
-    let target = header.sender.map_or(0, |sender| sender.to);
-    let start = pb::SnapshotStart { bytes, ..header };
-    let start = pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Start(start)) };
-    let chunks = futures::stream::unfold(Some(Input(input)), |input: Option<Input>| async move {
-        let (input, data) = read_chunk(input?).await?;
-        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, Some(input)))
-    });
-    // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
-    // snapshot.
-    let moved = Arc::new(Notify::new());
-    let taken = moved.clone();
-    let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
-    #[cfg(madsim)]
-    let stream = append::in_order("snapshot", target, stream);
-    let answer = while_progressing(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
-    codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
-}
-
-/// Awaits a transfer, and abandons it if `moved` reports no progress for too long. The timeout is
-/// needed because a lost message causes no error by itself.
-async fn while_progressing<T>(
-    moved: &Notify,
-    transfer: impl Future<Output = Result<T, Status>> + Send,
-) -> Result<T, Status> {
-    let mut transfer = std::pin::pin!(transfer);
-    let stall = SNAPSHOT_STALL + transfer_time(SNAPSHOT_CHUNKS_BUFFERED * SNAPSHOT_CHUNK_BYTES);
-    loop {
-        tokio::select! {
-            biased;
-            ended = &mut transfer => return ended,
-            moving = Runtime::timeout(stall, moved.notified()) => {
-                moving.map_err(|_| Status::deadline_exceeded("the snapshot's transfer has stalled"))?;
-            }
-        }
-    }
-}
-
-/// The snapshot file that is being sent.
-struct Input(Box<dyn Read + Send>);
-
-async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
-    let read = blocking(move || {
-        let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
-        let read = (&mut input.0).take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut data);
-        read.map(|_| (input, Bytes::from(data)))
-    });
-    match read.await {
-        Ok(Ok((input, data))) if !data.is_empty() => Some((input, data)),
-        Ok(Ok(_)) => None,
-        Ok(Err(error)) | Err(error) => {
-            tracing::warn!(%error, "a snapshot can't be read while it is sent");
-            None
-        }
     }
 }
 

@@ -1,133 +1,112 @@
-//! Confirms that a majority still followed this leader after a read began.
+//! Confirms that a majority still followed this leader after a read began. No clock takes part.
 //!
-//! openraft 0.10.0-alpha.37 does that too, but can be wrong. It counts an answer on the replication
-//! stream for every request that ends at the acknowledged index, including a later request that
-//! carries only the commit index. So a leader that was paused can take an answer from before its
-//! pause as a new one, and serve a stale read. This module pairs each answer with its own request.
+//! A voter confirms by showing that its vote is still the leader's. The leader asks for that anew
+//! for each round of reads. A follower shows it unasked in its request for a read index, which
+//! counts for that request only. With three voters, the two are a majority.
+//!
+//! openraft 0.10.0-alpha.37 has its own confirmation. But that waits for the previous heartbeat,
+//! and can take an answer from before a leader's pause as a new one.
 
-use std::{
-    collections::BTreeMap,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use openraft::{
-    ReadPolicy,
-    errors::{LinearizableReadError, RaftError},
-    raft::linearizable_read::LinearizerOption,
-};
-use openraft_rt::WatchReceiver;
-use parking_lot::Mutex;
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use openraft::ServerState;
+use openraft_rt::AsyncRuntime;
 use ringfence_consensus::ReadIndexError;
-use tokio::sync::Notify;
+use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 
-use crate::{handle::Raft, majority::has_majorities, types::Vote};
+use super::pool::{Lane, Pool};
+use crate::{
+    codec,
+    handle::Raft,
+    majority::has_majorities,
+    runtime::Runtime,
+    types::{StoredMembership, Vote},
+};
 
-/// The moment at which the leader sent a request: its term, and the number of reads begun by then.
-#[derive(Clone, Copy, Debug)]
-pub struct Stamp {
-    term: u64,
-    reads: u64,
+/// The leader's state at one moment after a read began.
+pub struct Unconfirmed {
+    vote: Vote,
+    members: Arc<StoredMembership>,
+    /// Covers every write that was acknowledged by then, unless there was a newer leader.
+    index: u64,
 }
 
-/// The newest request that each member has accepted. Clones share their state.
-#[derive(Clone, Default)]
-pub struct Confirmations {
-    inner: Arc<Inner>,
-}
-
-#[derive(Default)]
-struct Inner {
-    reads: AtomicU64,
-    accepted: Mutex<BTreeMap<u64, Stamp>>,
-    changed: Notify,
-}
-
-impl Confirmations {
-    /// Returns the stamp for a request. Call it before the request is sent.
-    pub fn stamp(&self, vote: &Vote) -> Stamp {
-        Stamp { term: vote.leader_id.term, reads: self.inner.reads.load(Ordering::SeqCst) }
-    }
-
-    /// Records that a member has answered the request with this stamp, and knew no higher vote.
-    pub fn record(&self, member: u64, stamp: Stamp) {
-        let mut accepted = self.inner.accepted.lock();
-        if accepted.get(&member).is_none_or(|known| (known.term, known.reads) < (stamp.term, stamp.reads)) {
-            accepted.insert(member, stamp);
-            drop(accepted);
-            self.inner.changed.notify_waiters();
-        }
-    }
-
-    /// Returns an index that covers every write acknowledged before this call. `timeout` bounds
-    /// only openraft's part, so the caller needs a timeout too. Cancel safe.
+impl Unconfirmed {
+    /// Reads the state from raft, whose metrics may lag. Cancel safe.
     ///
     /// # Errors
-    /// If this member doesn't lead, or no majority answers.
-    pub async fn read_index(&self, raft: &Raft, timeout: Duration) -> Result<u64, ReadIndexError> {
-        let reads = self.inner.reads.fetch_add(1, Ordering::SeqCst) + 1;
-        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
-        let (read, _) = raft.get_read_log_id(option).await.map_err(|error| match error {
-            RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
-                ReadIndexError::NotLeader { leader: forward.leader_id }
+    /// If this member doesn't lead.
+    pub async fn take(raft: &Raft) -> Result<Self, ReadIndexError> {
+        let state = raft.with_raft_state(|state| {
+            let vote = *state.vote_ref();
+            if state.server_state != ServerState::Leader {
+                return Err(ReadIndexError::NotLeader { leader: vote.committed.then_some(vote.leader_id.node_id) });
             }
-            RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => ReadIndexError::NoQuorum,
-            RaftError::Fatal(_) => ReadIndexError::Stopped,
-        })?;
-        self.majority(raft, Stamp { term: read.committed_leader_id().term, reads }).await?;
-        Ok(read.index())
+            // A new leader doesn't know how much of its log an earlier leader has committed.
+            let own = state.local_committed().filter(|id| id.leader_id == vote.leader_id);
+            let index = own.or(state.log_ids.last()).map_or(0, |id| id.index);
+            Ok(Self { vote, members: state.membership_state.effective().clone(), index })
+        });
+        state.await.map_err(|_| ReadIndexError::Stopped)?
     }
 
-    /// Waits until a majority has accepted a request that was sent in the read's term, after the
-    /// read began.
-    async fn majority(&self, raft: &Raft, read: Stamp) -> Result<(), ReadIndexError> {
-        let mut metrics = raft.server_metrics();
-        loop {
-            let mut changed = pin!(self.inner.changed.notified());
-            changed.as_mut().enable();
-            {
-                let now = metrics.borrow_and_update();
-                let confirming = self.confirming(read).into_iter().chain([now.id]).collect();
-                if has_majorities(&confirming, now.membership_config.membership().get_joint_config()) {
-                    return Ok(());
-                }
-                if now.vote.leader_id.term > read.term {
-                    return Err(ReadIndexError::NotLeader { leader: now.current_leader });
-                }
+    /// Returns the read index if the vote in a follower's request confirms it.
+    pub fn confirmed_by(&self, follower: u64, vote: &Vote) -> Option<u64> {
+        let follows = vote.leader_id == self.vote.leader_id;
+        let confirming = BTreeSet::from([self.vote.leader_id.node_id, follower]);
+        #[cfg(madsim)]
+        let (follows, confirming) = {
+            ringfence_probes::plant!(AnyFollowerConfirms if follows => return Some(self.index));
+            (follows || ringfence_probes::plant!(ReadersVoteNotCompared), with_earlier(confirming))
+        };
+        (follows && self.is_majority(&confirming)).then_some(self.index)
+    }
+
+    /// Asks the other voters, and returns the read index once a majority confirms it. Cancel safe.
+    ///
+    /// # Errors
+    /// If no majority does within `timeout`.
+    pub async fn confirm(&self, pool: &Pool, timeout: Duration) -> Result<u64, ReadIndexError> {
+        let own = self.vote.leader_id.node_id;
+        let mut answers: FuturesUnordered<_> =
+            self.members.voter_ids().filter(|id| *id != own).map(|id| self.ask(pool, id)).collect();
+        let majority = async {
+            let mut confirming = BTreeSet::from([own]);
+            while !self.is_majority(&confirming) {
+                confirming.extend(answers.next().await?);
             }
-            tokio::select! {
-                biased;
-                () = changed => {}
-                changed = metrics.changed() => changed.map_err(|_| ReadIndexError::Stopped)?,
-            }
+            Some(self.index)
+        };
+        Runtime::timeout(timeout, majority).await.ok().flatten().ok_or(ReadIndexError::NoQuorum)
+    }
+
+    /// Returns the voter's id if it confirms.
+    async fn ask(&self, pool: &Pool, to: u64) -> Option<u64> {
+        let address = &self.members.get_node(&to)?.peer;
+        // The heartbeats notice when a member is back.
+        if pool.limiter().is_failing(address) || pool.traffic().is_muted() {
+            return None;
         }
+        let (sender, vote) = (Some(pool.sender(to)), Some(codec::vote_to(&self.vote)));
+        let request = pb::AppendRequest { sender, vote, confirms_read: true, ..pb::AppendRequest::default() };
+        let mut client = pool.call_client(address, Lane::Urgent).ok()?;
+        let answer = ask!("append", to, client.append(request)).await.ok()?.into_inner();
+        matches!(answer.result, Some(Outcome::Success(_))).then_some(to)
     }
 
-    fn confirming(&self, read: Stamp) -> Vec<u64> {
-        let accepted = self.inner.accepted.lock();
-        let confirms = |stamp: &Stamp| stamp.term == read.term && stamp.reads >= read.reads;
-        accepted.iter().filter(|(_, stamp)| confirms(stamp)).map(|(member, _)| *member).collect()
+    fn is_majority(&self, members: &BTreeSet<u64>) -> bool {
+        has_majorities(members, self.members.membership().get_joint_config())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_request_that_was_sent_after_a_read_began_and_in_its_term_confirms_it() {
-        let (confirmations, vote) = (Confirmations::default(), Vote::new_committed(6, 1));
-        let before = confirmations.stamp(&vote);
-        confirmations.inner.reads.fetch_add(1, Ordering::SeqCst);
-        let after = confirmations.stamp(&vote);
-        confirmations.record(2, before);
-        confirmations.record(3, after);
-        confirmations.record(3, before);
-        confirmations.record(4, confirmations.stamp(&Vote::new_committed(7, 1)));
-        assert_eq!(confirmations.confirming(Stamp { term: 6, reads: 1 }), [3]);
+/// Planted mistake: the votes in earlier requests count too.
+#[cfg(madsim)]
+fn with_earlier(mut confirming: BTreeSet<u64>) -> BTreeSet<u64> {
+    thread_local!(static EARLIER: std::cell::Cell<BTreeSet<u64>> = const { std::cell::Cell::new(BTreeSet::new()) });
+    if ringfence_probes::plant!(ReadersVoteKept) {
+        confirming.extend(EARLIER.take());
+        EARLIER.set(confirming.clone());
     }
+    confirming
 }

@@ -20,6 +20,7 @@ pub fn append_request_to(request: &AppendEntriesRequest<TypeConfig>, sender: Opt
         previous: request.prev_log_id.as_ref().map(log_id_to),
         records: request.entries.iter().map(record_to).collect(),
         committed: request.leader_commit.as_ref().map(log_id_to),
+        confirms_read: false,
     }
 }
 

@@ -25,6 +25,8 @@ pub struct ForeignHistory {
 impl ForeignHistory {
     /// Whether a majority has committed entries that contradict this member's committed ones.
     pub fn is_committed(&self) -> bool {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OnlyHashesCompared => return false);
         self.is_committed.load(Ordering::Acquire)
     }
 

@@ -4,6 +4,7 @@
 use std::{future::Future, time::Duration};
 
 use openraft_rt::AsyncRuntime;
+use prost::Message as _;
 use ringfence_consensus::{Admin, AdminDone, AdminError, ForwardError};
 use ringfence_core::{Refusal, Reply, Request};
 use ringfence_proto::{peer as pb, storage::DiskRecord, v1};
@@ -12,9 +13,10 @@ use tonic::{Code, Response, Status};
 use super::{
     convert,
     pool::{CallClient, Lane, Pool, surely_not_sent},
+    traffic::transfer_time,
     trouble::{is_tls_mismatch, reason},
 };
-use crate::{codec, runtime::Runtime};
+use crate::{codec, runtime::Runtime, types::Vote};
 
 /// A client for calls to one member.
 pub struct Forwarder<'a> {
@@ -81,7 +83,9 @@ impl Forwarder<'_> {
         let requests = requests.iter().map(codec::request_to).collect();
         let request = pb::ProposeRequest { sender: self.sender(), requests, traces };
         let mut client = self.call_client()?;
-        let answer = self.within(ask!("forward", self.to, client.propose(request))).await?;
+        // The requests travel to the leader, and from there to a majority.
+        let patient = Forwarder { deadline: self.deadline + transfer_time(2 * request.encoded_len()), ..*self };
+        let answer = patient.within(ask!("forward", self.to, client.propose(request))).await?;
         use pb::propose_response::Result as Message;
         match answer.result {
             Some(Message::Replies(replies)) => {
@@ -99,8 +103,8 @@ impl Forwarder<'_> {
     ///
     /// # Errors
     /// See [`ForwardError`].
-    pub async fn read_index(&self) -> Result<u64, ForwardError> {
-        let request = pb::ReadIndexRequest { sender: self.sender() };
+    pub async fn read_index(&self, vote: Option<Vote>) -> Result<u64, ForwardError> {
+        let request = pb::ReadIndexRequest { sender: self.sender(), vote: vote.as_ref().map(codec::vote_to) };
         let mut client = self.call_client()?;
         let answer = self.within(ask!("forward", self.to, client.read_index(request))).await?;
         use pb::read_index_response::Result as Message;

@@ -3,7 +3,7 @@
 //! openraft sends a member one heartbeat at a time, and drops it after one interval. Here a slow
 //! heartbeat goes on in the background, and its answer stands in for that of a later one. So
 //! openraft learns when the member was last heard, at any distance. No read relies on that time:
-//! [`super::confirmations`] pairs each answer with its own request.
+//! [`super::confirmations`] asks the voters itself.
 
 use std::{
     sync::Arc,

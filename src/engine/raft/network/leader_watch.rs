@@ -220,6 +220,12 @@ impl LeaderWatch {
     }
 
     fn report(&self, isolation: Option<Isolation>) {
+        #[cfg(madsim)]
+        match isolation {
+            Some(Isolation::Unreachable(_)) if ringfence_probes::plant!(MutedFollowerStaysReady) => return,
+            Some(Isolation::InMinorityWith(_)) if ringfence_probes::plant!(MinorityFollowerStaysReady) => return,
+            _ => {}
+        }
         if !self.heard.isolate(isolation) {
             return;
         }

@@ -3,11 +3,10 @@
 //!
 //! - [`client`] sends openraft's messages to a member.
 //! - [`search`] finds the end of a follower's log.
-//! - [`append`] pipelines the replication stream.
+//! - [`append`] pipelines the replication stream, and [`snapshot`] sends a snapshot.
 //! - [`heartbeats`] counts answers that take longer than a heartbeat's interval.
 //! - [`traffic`] gives large requests their time, and silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
-//! - [`commit_notice`] decides when to tell a follower about a new commit index.
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
 //! - [`pool`] keeps the connections, `survey` measures them, and [`listen`] opens the port.
@@ -37,7 +36,6 @@ macro_rules! ask {
 pub mod admission;
 pub mod append;
 pub mod client;
-pub mod commit_notice;
 pub mod compare;
 pub mod confirmations;
 pub mod convert;
@@ -55,6 +53,7 @@ pub mod pool;
 pub mod retry_limiter;
 pub mod search;
 pub mod service;
+pub mod snapshot;
 #[cfg(not(madsim))]
 pub mod survey;
 pub mod traffic;

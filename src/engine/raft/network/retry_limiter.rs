@@ -1,7 +1,7 @@
 //! Limits the rate of attempts to contact an unreachable member.
 //!
 //! openraft backs off only between requests on an open stream. If the stream itself fails to open,
-//! because the member's port is closed, openraft retries at once. Heartbeats and read confirmations
+//! because the member's port is closed, openraft retries at once. Heartbeats
 //! add more attempts. This limiter covers all of these attempts: after a failure, it allows only
 //! one attempt per pause, shared among all callers. The first success lifts the limit.
 //!
@@ -45,6 +45,11 @@ impl RetryLimiter {
         // Make other callers wait for this attempt's result.
         *until = now + self.pause;
         Ok(())
+    }
+
+    /// Whether the last attempt to reach this address failed.
+    pub fn is_failing(&self, address: &str) -> bool {
+        self.closed.lock().contains_key(address)
     }
 
     /// Records that the member answered, which lifts the limit.

@@ -14,7 +14,10 @@ use ringfence_proto::{peer as pb, storage};
 use ringfence_replica::Stopping;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{admission::Admission, convert, dead_leader::DeadLeaderDetector, leader_contact::LeaderContact};
+use super::{
+    admission::Admission, confirmations::Unconfirmed, convert, dead_leader::DeadLeaderDetector,
+    leader_contact::LeaderContact,
+};
 use crate::{
     admin::Administrator,
     codec::{self, DecodeError},
@@ -22,6 +25,7 @@ use crate::{
     eligibility::Eligibility,
     free_space::FreeSpace,
     handle::Raft,
+    log_store::LogStore,
     participation::Participation,
     restored::meeting::Meeting,
     snapshots::{SnapshotFile, Snapshots, Unfinished},
@@ -43,6 +47,10 @@ pub struct PeerService {
     pub participation: Participation,
     /// This member's Raft instance.
     pub raft: Raft,
+    /// Knows this member's vote.
+    pub log: LogStore,
+    /// How much this member should lead.
+    pub leader_priority: u32,
     /// Stores received snapshots.
     pub snapshots: Snapshots,
     /// Tracks the free disk space. While the disk is full, the member refuses requests that need
@@ -76,6 +84,18 @@ impl PeerService {
     ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
         self.admission.foreign_history.check(&mut request, committed(&self.raft))?;
         self.raft.append_entries(request).await.map_err(unavailable)
+    }
+
+    /// Returns a read index if this leader and the request's sender are a majority.
+    async fn index_confirmed_by(&self, request: &pb::ReadIndexRequest) -> Option<u64> {
+        let (sender, vote) = (request.sender?, codec::vote_from(request.vote.as_ref()).ok()?);
+        // A replaced disk doesn't know the votes that its member has granted since.
+        let has_other_disk = self.admission.disks.of(sender.node).is_some_and(|newest| newest.disk != sender.disk);
+        if has_other_disk || self.admission.may_be_foreign(&sender) {
+            return None;
+        }
+        let index = Unconfirmed::take(&self.raft).await.ok()?.confirmed_by(sender.node, &vote)?;
+        self.comparison.allows_read(index).await.then_some(index)
     }
 
     /// Passes a snapshot to raft, unless the log already has the snapshot's last entry. To find
@@ -179,6 +199,9 @@ impl pb::peer_server::Peer for PeerService {
         let message = request.into_inner();
         self.check(message.sender.as_ref())?;
         self.participation.expect_follows(message.sender.as_ref())?;
+        if message.confirms_read && self.log.vote().is_some_and(|own| message.vote == Some(codec::vote_to(&own))) {
+            return Ok(Response::new(convert::append_response_to(&AppendEntriesResponse::Success)));
+        }
         message.sender.inspect(|sender| self.heard.note(sender.node));
         expect_space(!self.free_space.is_full() || message.records.is_empty())?;
         let request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
@@ -283,8 +306,12 @@ impl pb::peer_server::Peer for PeerService {
         &self,
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
-        self.check(request.into_inner().sender.as_ref())?;
+        let request = request.into_inner();
+        self.check(request.sender.as_ref())?;
         use pb::read_index_response::Result as Message;
+        if let Some(index) = self.index_confirmed_by(&request).await {
+            return Ok(Response::new(pb::ReadIndexResponse { result: Some(Message::Index(index)) }));
+        }
         let result = match self.forwards.read_index().await {
             Ok(index) => Message::Index(index),
             Err(ReadIndexError::NotLeader { leader }) => Message::NotLeader(convert::not_leader_to(leader)),
@@ -312,7 +339,14 @@ impl pb::peer_server::Peer for PeerService {
         let (stage, start) = (self.participation.stage().to_message(), self.participation.start());
         let status = Some(self.forwards.status().await);
         let (disk, backup) = (self.admission.disks.own_id(), self.participation.backup());
-        Ok(Response::new(pb::StatusResponse { status, stage: stage.into(), start, disk, backup }))
+        Ok(Response::new(pb::StatusResponse {
+            status,
+            stage: stage.into(),
+            start,
+            disk,
+            backup,
+            leader_priority: self.leader_priority,
+        }))
     }
 
     async fn ping(&self, request: Request<pb::PingRequest>) -> Result<Response<pb::PingResponse>, Status> {

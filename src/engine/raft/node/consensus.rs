@@ -21,7 +21,7 @@ use ringfence_proto::{peer::Report, v1};
 
 use super::Node;
 use crate::{
-    network::{forward::Forwarder, leader_contact::Isolation},
+    network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
     participation::Stage,
     runtime::Runtime,
     types::Proposal,
@@ -43,12 +43,11 @@ impl Consensus for Node {
             tracing::error!(%error, "an entry can't be read back");
             ProposeError::Stopped
         })?;
-        match self.by_quorum(self.inner.raft.client_write(proposal)).await {
+        match self.by_quorum(proposal.bytes.len(), self.inner.raft.client_write(proposal)).await {
             Some(Ok(applied)) => Ok(Proposed {
                 index: applied.log_id.index,
                 term: applied.log_id.leader_id.term,
                 replies: applied.data.replies,
-                unblocked: applied.data.unblocked,
             }),
             Some(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
                 Err(ProposeError::NotLeader { leader: forward.leader_id })
@@ -58,9 +57,13 @@ impl Consensus for Node {
     }
 
     async fn read_index(&self) -> Result<u64, ReadIndexError> {
-        let timeout = self.inner.settings.quorum_timeout;
-        let confirmed = self.inner.administrator.confirmations.read_index(&self.inner.raft, timeout);
-        let index = self.by_quorum(confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
+        let administrator = &self.inner.administrator;
+        let confirmed = async {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(OldAnswerConfirms => return administrator.openrafts_read_index().await);
+            Unconfirmed::take(&self.inner.raft).await?.confirm(&self.inner.pool, administrator.patience).await
+        };
+        let index = self.by_quorum(0, confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
         self.inner.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
     }
 
@@ -77,7 +80,8 @@ impl Consensus for Node {
 
     async fn forward_read_index(&self, to: u64, deadline: Duration) -> Result<u64, ForwardError> {
         let address = self.address(to)?;
-        let index = self.forwarder(to, &address, deadline).read_index().await?;
+        let vote = self.inner.log.vote().filter(|_| !self.is_apart());
+        let index = self.forwarder(to, &address, deadline).read_index(vote).await?;
         let is_allowed = self.inner.comparison.allows_read(index).await;
         is_allowed
             .then_some(index)
@@ -214,12 +218,12 @@ impl Node {
         others.map(|(id, has)| (*id, last.saturating_sub(has.as_ref().map_or(0, |has| has.index)))).collect()
     }
 
-    /// Awaits a call that needs a quorum. Returns `None` on timeout, or as soon as this node learns
-    /// that it has lost its quorum.
-    async fn by_quorum<T>(&self, call: impl Future<Output = T> + Send) -> Option<T> {
+    /// Awaits a call that sends `bytes` to a quorum. Returns `None` on timeout, or as soon as this
+    /// node learns that it has lost its quorum.
+    async fn by_quorum<T>(&self, bytes: usize, call: impl Future<Output = T> + Send) -> Option<T> {
         tokio::select! {
             biased;
-            answered = Runtime::timeout(self.inner.settings.quorum_timeout, call) => answered.ok(),
+            answered = Runtime::timeout(self.inner.settings.quorum_timeout + transfer_time(bytes), call) => answered.ok(),
             () = self.inner.quorum.lost() => None,
         }
     }

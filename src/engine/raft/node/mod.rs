@@ -30,7 +30,6 @@ use super::{
     network::{
         admission::Admission,
         client::Network,
-        confirmations::Confirmations,
         dead_leader::DeadLeaderDetector,
         foreign_history::ForeignHistory,
         leader_contact::LeaderContact,
@@ -105,6 +104,7 @@ impl Inner {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
         Runtime::spawn(crate::promotion::promote_restored(self.administrator.clone()));
+        Runtime::spawn(crate::preference::run(self.administrator.clone(), settings.leader_priority));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
         // A founder first learns its list of members, in `bootstrap`.
         if settings.joins {
@@ -186,7 +186,6 @@ impl Node {
             disks,
             reply_timeout: patience,
             alarms,
-            confirmations: Confirmations::default(),
         };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
         let checkpoints = machine.checkpoints();
@@ -201,14 +200,13 @@ impl Node {
     /// Serves the peer port, and starts the background tasks.
     fn serve(settings: NodeSettings, opened: Opened, replica: Arc<Replica>, forwards: Arc<dyn Forwards>) -> Self {
         let Opened { disk, raft, network, checkpoints, listener, failure } = opened;
-        let Network { pool, participation, reply_timeout: patience, alarms, confirmations, .. } = network.clone();
+        let Network { pool, participation, reply_timeout: patience, alarms, .. } = network.clone();
         let stopping = Stopping::new();
         #[cfg(not(madsim))]
         crate::reclaim::start(&disk, raft.clone(), replica.clone(), stopping.clone());
         let administrator = Administrator {
             raft: raft.clone(),
             pool: pool.clone(),
-            confirmations,
             timeout: settings.quorum_timeout,
             patience,
             stopping: stopping.clone(),
@@ -250,6 +248,8 @@ impl Node {
             eligibility: eligibility.clone(),
             administrator: administrator.clone(),
             forwards,
+            log: disk.log.clone(),
+            leader_priority: settings.leader_priority,
             dead_leader,
             heard: heard.clone(),
             stopping: stopping.clone(),

@@ -154,7 +154,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             self.store_instance(self.replica.instance()).await?;
             if let Some(responder) = responder {
-                responder.send(Applied { unblocked: outcome.unblocked_callers(), replies: outcome.replies });
+                responder.send(Applied { replies: outcome.replies });
             }
         }
         Ok(())

@@ -168,6 +168,7 @@ fn peer_messages() -> Vec<Bytes> {
     let vote = Some(pb::Vote { term: 3, node: 2, committed: false });
     let id = |index| Some(codec::log_id_to(&place(index)));
     let append = peer::AppendRequest {
+        confirms_read: false,
         sender,
         vote,
         previous: id(1),

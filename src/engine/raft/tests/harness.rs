@@ -320,7 +320,6 @@ pub async fn network(pause: Duration) -> Network {
     let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
-        confirmations: crate::network::confirmations::Confirmations::default(),
         disks: crate::replaced::records::DiskRecords::open(&disk).await,
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,

@@ -1,58 +1,32 @@
 //! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
-//! Each lane has one *runner* task, and starts a few more while its queue holds more writes than
-//! fit into one entry. A runner takes as many writes as fit into an entry, sends them and waits for
-//! the outcome. The runner exits when the queue is empty. So a lone write is sent at once, and the
-//! writes that arrive meanwhile form the next batch. If many clients write again as soon as they
-//! are answered, the runner briefly waits for their next writes
-//! ([`ringfence_replica::BatchDelay`]).
-//!
-//! After a leader change, a new runner takes over the queue. So only the batch that is already in
-//! flight has to wait for the old leader's answer.
+//! Each lane has one task, which starts its batches in order and doesn't wait for their answers.
+//! Writes share a batch only while the [pace](crate::pace) or the window holds them back. After a
+//! leader change, the lane starts afresh, and only the batches in flight wait for the old leader.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
-use ringfence_consensus::{ForwardError, Leadership, ProposeError};
-use ringfence_core::{Entry, Request};
-use ringfence_metrics::{ENTRY_COMMIT, ENTRY_REQUESTS, WRITE_QUEUE};
-use tokio::time::{Instant, sleep, sleep_until};
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use ringfence_consensus::{Consensus, Leadership};
+use ringfence_core::Request;
+use ringfence_metrics::WRITE_QUEUE;
+use tokio::time::{Instant, sleep_until};
 
 use super::{
-    clock::{Clock, wall_ms},
+    batch::{Way, answer_all, carry},
     errors::WriteError,
-    group::{Group, Origin, PATIENCE, Replies},
+    group::{Group, Origin, PATIENCE, Replies, Size},
     inner::Inner,
     lanes::Kind,
     queue::Queue,
 };
-#[cfg(not(madsim))]
-use crate::slow;
-use crate::{limits::RETRY_AFTER_MS, trace::TraceSpan};
+use crate::{limits::RETRY_AFTER_MS, pace::Pace, trace::TraceSpan};
 
 /// The pause before a retry, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
-/// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
-const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
-
-/// The current destination of writes.
-enum Way {
-    /// This node is the leader, and has started its clock.
-    Here(Arc<Clock>),
-    /// Another member, with this id, is the leader.
-    There(u64),
-}
-
-/// The outcome of a batch.
-enum Fate {
-    /// The batch was applied. The fields are the replies, and the number of callers that the batch
-    /// unblocks.
-    Done(Replies, usize),
-    /// The batch was certainly not applied.
-    NotDone,
-    /// The batch may have been applied.
-    Unknown,
-    Stopped,
-}
+/// A lane sends no further batch while it has this much in flight. That bounds the leader's memory,
+/// and the writes that a renewal may find ahead of it in the log.
+pub const WINDOW: Size = Size { requests: 1024, bytes: 4 << 20 };
 
 /// Queues requests for one entry, and waits for their replies.
 pub(super) async fn submit(
@@ -70,118 +44,120 @@ pub(super) async fn submit(
     if requests.is_empty() {
         return Ok(Vec::new());
     }
-    let kind = Kind::of(&requests, &inner.replica, inner.any_clock().is_some());
+    let kind = Kind::of(&requests, &inner.replica);
     let (answer, receiver) = tokio::sync::oneshot::channel();
     let group = Group { spans, ..Group::new(requests, origin, PATIENCE, answer) };
-    for refused in inner.lanes.of(kind).queue.push(group) {
+    for refused in inner.lanes.of(kind).push(group) {
         refused.answer(Err(WriteError::Overloaded { retry_after_ms: RETRY_AFTER_MS }));
     }
-    begin(inner, kind);
+    // The lane's task may have ended since the check above.
+    if inner.stopping.is_stopping() {
+        answer_all(inner.lanes.of(kind).take_where(|_| true), &WriteError::Stopping);
+    }
     // The sender is dropped without an answer only if the runtime shuts down.
     receiver.await.unwrap_or(Err(WriteError::Unknown))
 }
 
-/// Starts a runner for this lane, unless the lane already has enough runners.
-fn begin(inner: &Arc<Inner>, kind: Kind) {
-    if inner.lanes.of(kind).begin_runner() {
-        tokio::spawn(run(inner.clone(), kind));
-    }
-}
-
-/// Sends batches from this lane until the lane has no more work for this runner.
-async fn run(inner: Arc<Inner>, kind: Kind) {
-    let lane = inner.lanes.of(kind);
-    while !lane.end_runner() {
-        lane.queue.assemble().await;
-        let Some((way, seen)) = way(&inner, &lane.queue).await else { continue };
-        if let Some(end) = inner.pauses.catch_up_end() {
-            sleep_until(end).await;
-            continue;
-        }
-        let batch = gather(&inner, kind, &way);
-        if !batch.is_empty() && carry(&inner, kind, &way, &seen, batch).await {
-            return;
-        }
-    }
-}
-
-/// Sends a batch and handles its outcome. Returns true if the leadership changed meanwhile; the
-/// lane has then replaced this runner.
-async fn carry(inner: &Arc<Inner>, kind: Kind, way: &Way, seen: &Leadership, batch: Vec<Group>) -> bool {
-    let lane = inner.lanes.of(kind);
-    let (fate, overtaken) = {
-        let mut sent = pin!(send(inner, way, &batch));
-        tokio::select! {
-            biased;
-            fate = &mut sent => (fate, false),
-            () = changed(inner, seen) => {
-                lane.leave_runner();
-                begin(inner, kind);
-                // Stop waiting if this member is cut off, because the leader's answer can't reach
-                // it then.
-                let fate = tokio::select! {
-                    biased;
-                    fate = sent => fate,
-                    () = inner.consensus.until(|now| now.cut_off), if matches!(way, Way::There(_)) => Fate::Unknown,
-                };
-                (fate, true)
-            }
-        }
-    };
-    settle(inner, &lane.queue, batch, fate).await;
-    if overtaken {
-        // Start a runner if needed: `settle` may have requeued writes.
-        begin(inner, kind);
-    }
-    overtaken
-}
-
-/// Waits until the leadership differs from `seen`.
-async fn changed(inner: &Inner, seen: &Leadership) {
-    match inner.node() {
-        Some(node) => drop(node.leadership_changed(seen).await),
-        None => std::future::pending().await,
-    }
-}
-
-/// Waits until there is a leader to send writes to, and fails the writes that time out meanwhile.
-/// Returns `None` if no writes are left.
-async fn way(inner: &Inner, queue: &Queue) -> Option<(Way, Leadership)> {
-    loop {
-        // Register before checking, so that the notification isn't missed if the clock starts right
-        // after the check.
-        let mut clock_started = std::pin::pin!(inner.clock_started.notified());
-        clock_started.as_mut().enable();
-        if inner.stopping.is_stopping() {
-            answer_all(queue.take_where(|_| true), &WriteError::Stopping);
-            return None;
-        }
-        let node = inner.node()?;
-        let seen = node.leadership();
-        if seen.is_me {
-            if let Some(clock) = inner.clock(seen.term) {
-                return Some((Way::Here(clock), seen));
-            }
-        } else {
-            // This node isn't the leader. Fail the writes that were forwarded to it, so that their
-            // senders find the new leader. If this node is cut off, it won't find a leader either,
-            // so fail its own writes too.
-            answer_all(queue.take_where(|group| group.is_forwarded() || seen.cut_off), &WriteError::NoLeader);
-            if let Some(leader) = seen.leader {
-                return Some((Way::There(leader), seen));
-            }
-        }
-        let now = Instant::now();
-        answer_all(queue.take_where(|group| group.deadline <= now), &WriteError::NoLeader);
-        let deadline = queue.next_deadline()?;
+/// Sends this lane's writes until the server stops.
+pub(super) async fn run(inner: Arc<Inner>, node: Arc<dyn Consensus>, kind: Kind) {
+    while !inner.stopping.is_stopping() {
+        let (seen, mut flights) = (node.leadership(), Flights::new());
         tokio::select! {
             biased;
             () = inner.stopping.wait() => {}
-            () = clock_started => {}
             _ = node.leadership_changed(&seen) => {}
-            () = sleep_until(deadline) => {}
+            () = send_under(&inner, kind, &seen, &mut flights) => {}
+        }
+        if !flights.is_empty() {
+            let inner = inner.clone();
+            tokio::spawn(async move {
+                while flights.next().await.is_some() {
+                    if inner.stopping.is_stopping() {
+                        answer_all(inner.lanes.of(kind).take_where(|_| true), &WriteError::Stopping);
+                    }
+                }
+            });
         }
     }
+    answer_all(inner.lanes.of(kind).take_where(|_| true), &WriteError::Stopping);
+}
+
+/// A batch in flight.
+#[derive(Clone, Copy, PartialEq)]
+struct Flight {
+    sent: Instant,
+    size: Size,
+}
+
+/// Yields each batch that has ended, and whether it was applied.
+type Flights = FuturesUnordered<BoxFuture<'static, (Flight, bool)>>;
+
+/// Sends batches under this leadership. Never returns.
+async fn send_under(inner: &Arc<Inner>, kind: Kind, seen: &Leadership, flights: &mut Flights) {
+    let queue = inner.lanes.of(kind);
+    let (mut pace, mut retry_at) = (Pace::default(), Instant::now());
+    let (mut unanswered, mut in_flight) = (VecDeque::<Flight>::new(), Size::default());
+    loop {
+        // Register first, so that a clock that starts after the check still ends the wait.
+        let mut clock_started = pin!(inner.clock_started.notified());
+        clock_started.as_mut().enable();
+        let (now, is_full) = (Instant::now(), queue.fills_an_entry());
+        // Writes to a leader that has fallen silent would end with an unknown outcome. In the queue
+        // they can still go to the next leader.
+        let is_silent = unanswered.front().is_some_and(|oldest| pace.is_overdue(now - oldest.sent));
+        let has_room = in_flight.requests < WINDOW.requests && in_flight.bytes < WINDOW.bytes;
+        let wake_at = match way(inner, seen) {
+            _ if queue.is_empty() => None,
+            None => refuse_without_leader(queue, seen, now),
+            Some(_) if !has_room || (is_silent && !is_full) => None,
+            Some(way) => {
+                let paced = pace.next_at(unanswered.len(), now).filter(|_| !is_full);
+                let wake_at = paced.max(inner.pauses.catch_up_end()).max((retry_at > now).then_some(retry_at));
+                if wake_at.is_none() {
+                    let batch = gather(inner, kind, &way);
+                    if let Some(size) = batch.iter().map(Group::size).reduce(|sum, size| sum + size) {
+                        let (inner, flight) = (inner.clone(), Flight { sent: now, size });
+                        flights.push(Box::pin(async move { (flight, carry(&inner, kind, &way, batch).await) }));
+                        pace.sent(now);
+                        unanswered.push_back(flight);
+                        in_flight += size;
+                    }
+                    continue;
+                }
+                wake_at
+            }
+        };
+        tokio::select! {
+            biased;
+            Some((flight, is_done)) = flights.next() => {
+                unanswered.iter().position(|other| *other == flight).and_then(|place| unanswered.remove(place));
+                in_flight -= flight.size;
+                match is_done {
+                    true => pace.answered(flight.size.requests, flight.sent.elapsed()),
+                    false => retry_at = Instant::now() + BACK_OFF,
+                }
+            }
+            () = queue.changed() => {}
+            () = clock_started => {}
+            () = async { sleep_until(wake_at.unwrap_or(now)).await }, if wake_at.is_some() => {}
+        }
+    }
+}
+
+fn way(inner: &Inner, seen: &Leadership) -> Option<Way> {
+    if seen.is_me {
+        inner.clock(seen.term).map(Way::Here)
+    } else {
+        seen.leader.filter(|_| !seen.cut_off).map(Way::There)
+    }
+}
+
+/// Fails the writes that shouldn't wait for a leader, and returns the next deadline of the others.
+/// The senders of forwarded writes must find the new leader, and a member that is cut off won't.
+fn refuse_without_leader(queue: &Queue, seen: &Leadership, now: Instant) -> Option<Instant> {
+    let is_over = |group: &Group| group.deadline <= now || (!seen.is_me && (group.is_forwarded() || seen.cut_off));
+    answer_all(queue.take_where(is_over), &WriteError::NoLeader);
+    queue.next_deadline()
 }
 
 /// Takes the next batch. Groups that have timed out or were abandoned get an error. So do groups
@@ -190,11 +166,11 @@ fn gather(inner: &Inner, kind: Kind, way: &Way) -> Vec<Group> {
     let now = Instant::now();
     let waited = WRITE_QUEUE.row(match kind {
         Kind::Lease => "lease",
-        Kind::Release | Kind::Claim => "claim",
+        Kind::Claim => "claim",
         Kind::Data => "data",
     });
     let mut batch = Vec::new();
-    for group in inner.lanes.of(kind).queue.gather() {
+    for group in inner.lanes.of(kind).gather() {
         let stranded = group.is_forwarded() && matches!(way, Way::There(_));
         if stranded || group.deadline <= now || group.is_abandoned(&inner.pauses, now) {
             group.answer(Err(WriteError::NoLeader));
@@ -206,145 +182,4 @@ fn gather(inner: &Inner, kind: Kind, way: &Way) -> Vec<Group> {
         }
     }
     batch
-}
-
-async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
-    let Some(node) = inner.node() else {
-        return Fate::Stopped;
-    };
-    let requests: Vec<_> = batch.iter().flat_map(|group| group.requests.iter().cloned()).collect();
-    let count = requests.len();
-    let fate = match way {
-        Way::Here(clock) => {
-            let mut admitted = inner.quota.admit(requests);
-            let requests = std::mem::take(&mut admitted.requests);
-            if requests.is_empty() {
-                return Fate::Done(admitted.replies(Vec::new()), count);
-            }
-            ENTRY_REQUESTS.add(requests.len() as u64);
-            let begun = Instant::now();
-            let entry = Entry { clock_ms: clock.now_ms(), wall_ms: wall_ms(), requests };
-            #[cfg(madsim)]
-            inner.replica.foresee(&entry);
-            match node.propose(entry).await {
-                Ok(proposed) => {
-                    let time = begun.elapsed();
-                    ENTRY_COMMIT.took(time);
-                    #[cfg(not(madsim))]
-                    note_times(inner, batch, begun, time, slow::Way::Here(proposed.index));
-                    Fate::Done(admitted.replies(proposed.replies), proposed.unblocked)
-                }
-                Err(ProposeError::NotLeader { .. }) => Fate::NotDone,
-                Err(ProposeError::Unknown) => {
-                    #[cfg(madsim)]
-                    ringfence_probes::hit(ringfence_probes::marks::WRITE_WITHOUT_QUORUM);
-                    admitted.outcome_unknown();
-                    Fate::Unknown
-                }
-                Err(ProposeError::Stopped) => Fate::Stopped,
-            }
-        }
-        Way::There(leader) => {
-            let last = batch.iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
-            let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
-            // Planted mistake: time out too early, and resend writes that may have been applied.
-            #[cfg(madsim)]
-            let left = if ringfence_probes::plant!(ForwardedTwice) { left / 8 } else { left };
-            #[cfg(madsim)]
-            ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
-            #[cfg(not(madsim))]
-            let begun = Instant::now();
-            let spans = forwarded(batch);
-            let traces = spans.iter().map(|span| span.trace().to_string()).collect();
-            let answer = node.forward_propose(*leader, requests, traces, left).await;
-            spans.into_iter().for_each(|span| span.record_forward(*leader));
-            match answer {
-                Ok(replies) => {
-                    #[cfg(not(madsim))]
-                    note_times(inner, batch, begun, begun.elapsed(), slow::Way::There(*leader));
-                    #[cfg(madsim)]
-                    ringfence_probes::hit(ringfence_probes::marks::WRITE_FORWARDED);
-                    inner.acknowledged.note(&replies);
-                    let unblocked = replies.len();
-                    Fate::Done(replies, unblocked)
-                }
-                #[cfg(madsim)]
-                Err(ForwardError::Unknown(_)) if ringfence_probes::plant!(ForwardedTwice) => Fate::NotDone,
-                Err(ForwardError::NotLeader { .. } | ForwardError::Unreachable(_)) => Fate::NotDone,
-                Err(ForwardError::Unknown(_)) => Fate::Unknown,
-            }
-        }
-    };
-    match fate {
-        // If the number of replies is wrong, the replies can't be matched to their callers.
-        Fate::Done(replies, _) if replies.len() != count => Fate::Unknown,
-        fate => fate,
-    }
-}
-
-/// Starts a forwarding span in each trace of the batch.
-fn forwarded(batch: &[Group]) -> Vec<TraceSpan> {
-    let spans = batch.iter().flat_map(|group| &group.spans);
-    spans.filter_map(|span| span.trace().span(std::time::Instant::now())).collect()
-}
-
-/// Records a batch's queue and commit times in its traces, and logs slow writes.
-#[cfg(not(madsim))]
-fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, way: slow::Way) {
-    for group in batch {
-        let queue = PATIENCE.saturating_sub(group.deadline - left);
-        inner.slow.write(&group.requests, queue, commit, way);
-        for span in &group.spans {
-            match way {
-                slow::Way::Here(entry) => span.record_entry(left.into_std(), commit, entry),
-                slow::Way::There(_) => span.record_queue(left.into_std()),
-            }
-        }
-    }
-}
-
-/// Answers a batch's callers, or requeues its writes where that is safe.
-async fn settle(inner: &Inner, queue: &Queue, batch: Vec<Group>, fate: Fate) {
-    match fate {
-        Fate::Done(replies, unblocked) => {
-            queue.answered(replies.len(), unblocked);
-            let mut replies = replies.into_iter();
-            for group in batch {
-                let own: Replies = replies.by_ref().take(group.requests.len()).collect();
-                group.answer(Ok(own));
-            }
-        }
-        Fate::Stopped => answer_all(batch, &WriteError::Stopping),
-        Fate::NotDone => {
-            queue.put_back(batch);
-            back_off(inner).await;
-        }
-        Fate::Unknown => {
-            let now = Instant::now();
-            let batch = batch.into_iter().map(|group| Group { maybe_done: true, ..group });
-            let (again, over): (Vec<_>, Vec<_>) = batch.partition(|group| group.repeatable && group.deadline > now);
-            answer_all(over, &WriteError::Unknown);
-            if !again.is_empty() {
-                queue.put_back(again);
-                back_off(inner).await;
-            }
-        }
-    }
-}
-
-async fn back_off(inner: &Inner) {
-    let Some(node) = inner.node() else { return };
-    let seen = node.leadership();
-    tokio::select! {
-        biased;
-        () = inner.stopping.wait() => {}
-        _ = node.leadership_changed(&seen) => {}
-        () = sleep(BACK_OFF) => {}
-    }
-}
-
-fn answer_all(groups: Vec<Group>, error: &WriteError) {
-    for group in groups {
-        group.answer(Err(error.clone()));
-    }
 }

@@ -28,7 +28,7 @@ pub struct Fake {
     pub proposal_permits: Semaphore,
     pub entries: Mutex<Vec<Entry>>,
     pub forwarded: Mutex<Vec<(u64, usize)>>,
-    /// Members that never answer forwarded writes.
+    /// Members that never answer forwarded requests.
     pub mute: Mutex<Vec<u64>>,
     pub read_rounds: Mutex<usize>,
 }
@@ -47,7 +47,7 @@ impl Consensus for Fake {
         let replies = self.apply(&entry);
         match failure {
             Some((error, _)) => Err(error),
-            None => Ok(Proposed { index: self.replica.applied(), term: 1, unblocked: replies.len(), replies }),
+            None => Ok(Proposed { index: self.replica.applied(), term: 1, replies }),
         }
     }
 
@@ -77,7 +77,11 @@ impl Consensus for Fake {
         Ok(self.apply(&Entry { requests, ..Entry::default() }))
     }
 
-    async fn forward_read_index(&self, _: u64, _: Duration) -> Result<u64, ForwardError> {
+    async fn forward_read_index(&self, to: u64, _: Duration) -> Result<u64, ForwardError> {
+        *self.read_rounds.lock() += 1;
+        if self.mute.lock().contains(&to) {
+            std::future::pending::<()>().await;
+        }
         Ok(self.replica.applied())
     }
 

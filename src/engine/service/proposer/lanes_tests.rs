@@ -8,7 +8,7 @@ use ringfence_core::{
 };
 use tokio::time::sleep;
 
-use super::fake::{FakeCluster, ME, OTHER, fake_cluster};
+use super::fake::{FakeCluster, ME, fake_cluster};
 
 fn txn(op: Op) -> Request {
     Command::Txn(Txn { then: vec![op], ..Txn::default() }).into()
@@ -33,13 +33,12 @@ fn claim(name: &'static str, session: u64) -> Request {
     .into()
 }
 
-/// Takes a lock, queues a waiter if the lock is `contended`, and returns the owner's key.
-fn held_key(cluster: &FakeCluster, contended: bool) -> Bytes {
+/// Takes a lock, and returns the owner's key.
+fn held_key(cluster: &FakeCluster) -> Bytes {
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, "")).into();
-    let mut requests = vec![Command::RaiseLevel { level: LEVEL_ETCD }.into(), open(7), open(8), claim("held", 7)];
-    requests.extend(contended.then(|| claim("held", 8)));
+    let requests = vec![Command::RaiseLevel { level: LEVEL_ETCD }.into(), open(7), claim("held", 7)];
     let replies = cluster.fake.apply(&Entry { requests, ..Entry::default() });
-    let Ok(Reply::Claimed(owner)) = &replies[3] else { panic!("{replies:?}") };
+    let Ok(Reply::Claimed(owner)) = &replies[2] else { panic!("{replies:?}") };
     owner.key.clone()
 }
 
@@ -48,34 +47,20 @@ async fn send(cluster: &FakeCluster, requests: impl IntoIterator<Item = Request>
     for request in requests {
         let proposer = cluster.proposer.clone();
         tokio::spawn(async move { proposer.propose_one(request).await });
-        sleep(Duration::from_millis(10)).await;
+        sleep(Duration::from_millis(60)).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_leader_batches_a_release_with_claims_only_if_others_wait_and_never_with_puts() {
-    for contended in [true, false] {
-        let cluster = fake_cluster(ME, 0);
-        let release = delete(held_key(&cluster, contended));
-        let (put, other) = (txn(Op::Put(Put::new("key", ""))), delete("key".into()));
-        // The first two requests keep their lanes busy, so that the others queue.
-        let busy = [claim("a", 7), put.clone()];
-        send(&cluster, busy.into_iter().chain([release.clone(), other.clone(), claim("b", 7), put.clone()])).await;
-        cluster.fake.proposal_permits.add_permits(100);
-        sleep(Duration::from_millis(100)).await;
-        let entries: Vec<_> = cluster.fake.entries.lock().iter().map(|entry| entry.requests.clone()).collect();
-        let expected = if contended { vec![release, claim("b", 7)] } else { vec![release] };
-        assert!(entries.contains(&expected) && entries.contains(&vec![other, put]), "{entries:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_follower_forwards_a_release_while_a_claim_and_a_put_are_unanswered() {
-    let cluster = fake_cluster(OTHER, 0);
-    let release = delete(held_key(&cluster, true));
-    cluster.fake.mute.lock().push(2);
-    send(&cluster, [claim("a", 7), txn(Op::Put(Put::new("key", ""))), claim("b", 7), delete("key".into())]).await;
-    assert_eq!(cluster.fake.forwarded.lock().len(), 2);
-    send(&cluster, [release]).await;
-    assert_eq!(cluster.fake.forwarded.lock().len(), 3);
+async fn a_release_waits_with_the_claims_and_never_with_puts() {
+    let cluster = fake_cluster(ME, 0);
+    let release = delete(held_key(&cluster));
+    let (put, other) = (txn(Op::Put(Put::new("key", ""))), delete("key".into()));
+    // The first two requests are overdue, so that the others queue.
+    let busy = [claim("a", 7), put.clone()];
+    send(&cluster, busy.into_iter().chain([release.clone(), other.clone(), claim("b", 7), put.clone()])).await;
+    cluster.fake.proposal_permits.add_permits(100);
+    sleep(Duration::from_millis(100)).await;
+    let entries: Vec<_> = cluster.fake.entries.lock().iter().map(|entry| entry.requests.clone()).collect();
+    assert!(entries.contains(&vec![release, claim("b", 7)]) && entries.contains(&vec![other, put]), "{entries:?}");
 }

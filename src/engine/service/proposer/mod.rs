@@ -3,7 +3,7 @@
 //!
 //! [`Proposer`] accepts writes and sorts them by kind into [`lanes`]. Each lane has a [`queue`], in
 //! which users take [`turns`]. [`dispatch`] sends the queued writes in batches: a leader stamps
-//! each batch with the [`clock`], and a follower forwards it to the leader. The leader refuses
+//! each [`batch`] with the [`clock`], and a follower forwards it to the leader. The leader refuses
 //! writes that exceed the [`quota`]. [`renewals`] batches session renewals before they are queued,
 //! and [`leader`] runs the leader's background tasks. [`ringfence_consensus`] is the interface to
 //! raft.
@@ -15,6 +15,7 @@
 //! - No batch is stamped before the leader has started the clock for its term.
 
 mod acknowledged;
+mod batch;
 mod clock;
 mod consensus_slot;
 mod dispatch;
@@ -110,6 +111,9 @@ impl Proposer {
     /// tokio runtime.
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(node.clone());
+        for kind in lanes::Kind::ALL {
+            tokio::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
+        }
         tokio::spawn(leader::run(self.inner.clone(), node));
         tokio::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
         let inner = self.inner.clone();

@@ -149,3 +149,16 @@ async fn forwarded_requests_each_get_their_own_state_full_refusal() {
         assert_eq!(is_full(&receiver.await.unwrap()), told);
     }
 }
+
+#[tokio::test]
+async fn unlocks_have_a_bounded_reserve_above_a_lowered_bound() {
+    let (cluster, _) = full().await;
+    let quota = Quota::new(cluster.fake.replica.clone(), StateBound::new(1, Some(BOUND / 2), 0));
+    let unlock = |note: &usize| {
+        let (compare, then) = (vec![upkeep::mark("0".into())], vec![op(&format!("note{note}"), VALUE_BYTES)]);
+        let requests = quota.admit(vec![Command::Txn(Txn { compare, then, ..Txn::default() }).into()]).requests;
+        !cluster.fake.apply(&Entry { requests, ..Entry::default() }).is_empty()
+    };
+    let unlocks = (0..100).take_while(unlock).count();
+    assert!((10..=16).contains(&unlocks), "{unlocks}");
+}

@@ -17,9 +17,10 @@ use tokio::{
 
 use super::{
     Replies, WriteError,
+    dispatch::WINDOW,
     fake::{CUT_OFF, FakeCluster, HISTORY_BYTES_MAX, ME, NOBODY, OTHER, fake_cluster},
     group::{self, Origin},
-    lanes::{self, Kind, Lanes},
+    lanes::{Kind, Lanes},
     queue,
 };
 use crate::reader::ReadError;
@@ -68,7 +69,7 @@ async fn each_caller_gets_its_own_replies() {
 }
 
 #[tokio::test]
-async fn writes_that_arrive_while_entries_are_in_flight_share_a_batch() {
+async fn writes_that_arrive_together_share_a_batch() {
     let cluster = fake_cluster(ME, 0);
     let asked = (0..100).map(|i| {
         let proposer = cluster.proposer.clone();
@@ -86,43 +87,33 @@ async fn writes_that_arrive_while_entries_are_in_flight_share_a_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_write_again_at_once_share_a_batch_and_a_lone_client_is_not_delayed() {
-    let cluster = fake_cluster(ME, 0);
-    let client = |client: u64, writes: u64| {
-        let proposer = cluster.proposer.clone();
-        tokio::spawn(async move {
-            for write in 0..writes {
-                proposer.propose_one(put(&format!("{client}/{write}"))).await.unwrap().unwrap();
+async fn writes_and_reads_do_not_wait_for_earlier_answers() {
+    for leadership in [ME, OTHER] {
+        let cluster = fake_cluster(leadership, 0);
+        cluster.fake.mute.lock().push(2);
+        let mut writes = Vec::new();
+        for _ in 0..8 {
+            let (proposer, reader) = (cluster.proposer.clone(), cluster.reader.clone());
+            writes.push(tokio::spawn(async move { proposer.propose_one(put("a")).await }));
+            tokio::spawn(async move { reader.linearizable().await });
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        if leadership.is_me {
+            cluster.fake.proposal_permits.add_permits(8);
+            for (write, expected) in writes.into_iter().zip(1..) {
+                assert_eq!(revision(&write.await.unwrap().unwrap()), expected);
             }
-        })
-    };
-    let entry = async || {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        cluster.fake.proposal_permits.add_permits(1);
-    };
-    let mut clients = vec![client(0, 20)];
-    settle().await;
-    clients.extend((1..8).map(|number| client(number, 20)));
-    for _ in 0..=20 {
-        entry().await;
+            assert_eq!(cluster.fake.batches(), [1; 8]);
+        } else {
+            assert_eq!((cluster.fake.forwarded.lock().len(), *cluster.fake.read_rounds.lock()), (8, 8));
+        }
     }
-    settle().await;
-    // The very first write is sent alone, so its client finishes one batch before the others.
-    assert_eq!(cluster.fake.batches(), [&[1][..], &[8; 19], &[7]].concat());
-    join_all(clients).await;
-    let alone = client(8, 3);
-    for _ in 0..3 {
-        entry().await;
-        settle().await;
-    }
-    assert_eq!(cluster.fake.batches()[21..], [1; 3]);
-    alone.await.unwrap();
 }
 
 #[tokio::test]
 async fn an_entry_is_bounded_in_requests_and_in_bytes() {
     let lanes = Lanes::default();
-    let queue = &lanes.of(Kind::Data).queue;
+    let queue = lanes.of(Kind::Data);
     let waiting = queue::ENTRY_REQUESTS_MAX + 100;
     for i in 0..waiting {
         let (answer, _) = tokio::sync::oneshot::channel();
@@ -231,7 +222,7 @@ async fn a_follower_forwards_and_a_leader_does_not() {
     assert_eq!(cluster.fake.forwarded.lock().len(), 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
     let cluster = fake_cluster(OTHER, 1 << 20);
     cluster.fake.mute.lock().push(2);
@@ -240,10 +231,10 @@ async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
         tokio::spawn(async move { proposer.propose_one(put(key)).await })
     };
     let stuck = write("a");
-    settle().await;
+    tokio::time::sleep(Duration::from_millis(100)).await;
     let behind = write("b");
     settle().await;
-    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1)], "a batch is sent when the previous one is answered");
+    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 1)], "a silent leader gets no further writes");
     cluster.fake.lead(Leadership { term: 2, leader: Some(3), ..NOBODY });
     assert_eq!(revision(&behind.await.unwrap().unwrap()), 1);
     assert!(!stuck.is_finished());
@@ -348,19 +339,20 @@ async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
     });
     settle().await;
     // The renewal and the claim wait only for the data entries that were already in flight.
-    cluster.fake.proposal_permits.add_permits(lanes::RUNNERS_MAX + asked.len());
+    let in_flight = WINDOW.requests / queue::ENTRY_REQUESTS_MAX;
+    cluster.fake.proposal_permits.add_permits(in_flight + asked.len());
     for asked in asked {
         assert!(asked.await.unwrap().unwrap().is_ok());
     }
-    assert_eq!(flooded.iter().filter(|flooded| !flooded.is_finished()).count(), flooded.len() - lanes::RUNNERS_MAX);
+    assert_eq!(flooded.iter().filter(|flooded| !flooded.is_finished()).count(), flooded.len() - in_flight);
 }
 
 #[test]
 fn a_group_waits_in_the_lane_of_its_least_urgent_request() {
     let renewal = Request::from(Command::RenewSessions { ids: vec![SessionId(1)] });
     let close = Request::from(Command::CloseSession { id: SessionId(1) });
-    assert_eq!(Kind::of(&[renewal.clone(), close], &Replica::new(), true), Kind::Lease);
-    assert_eq!(Kind::of(&[renewal, put("a")], &Replica::new(), true), Kind::Data);
+    assert_eq!(Kind::of(&[renewal.clone(), close], &Replica::new()), Kind::Lease);
+    assert_eq!(Kind::of(&[renewal, put("a")], &Replica::new()), Kind::Data);
 }
 
 #[tokio::test]

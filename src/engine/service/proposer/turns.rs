@@ -51,10 +51,11 @@ impl Turns {
         self.line(&group).groups.push_back(group);
     }
 
-    /// Puts a group at the front of its line, and gives that line the next turn.
+    /// Puts a group before the younger ones of its line, and gives that line the next turn.
     pub fn push_front(&mut self, group: Group) {
         let origin = group.origin.clone();
-        self.line(&group).groups.push_front(group);
+        let groups = &mut self.line(&group).groups;
+        groups.insert(groups.iter().take_while(|other| other.deadline < group.deadline).count(), group);
         if self.order.front() != Some(&origin) {
             self.order.retain(|other| *other != origin);
             self.order.push_front(origin);

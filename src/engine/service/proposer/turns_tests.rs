@@ -31,7 +31,7 @@ fn named(groups: &[Group]) -> Vec<(&'static str, usize)> {
 #[tokio::test]
 async fn one_users_write_overtakes_thousands_of_another_users() {
     let lanes = Lanes::default();
-    let queue = &lanes.of(Kind::Data).queue;
+    let queue = lanes.of(Kind::Data);
     let mut refused = 0;
     for _ in 0..20_000 {
         refused += queue.push(group("alice", 1, "v")).len();
@@ -100,4 +100,14 @@ async fn each_users_writes_keep_their_order() {
         queue.take_where(|group| group.origin == Origin::Principal("bob".to_owned())).is_sorted_by_key(|g| g.bytes)
     );
     assert_eq!(named(&queue.gather()), [("alice", 1); 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_that_fail_one_after_another_keep_their_order() {
+    let queue = Queue::new(Size { requests: 100, bytes: 1 << 20 });
+    for requests in 1..=3 {
+        queue.put_back(vec![group("alice", requests, "v")]);
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    assert_eq!(named(&queue.gather()), [("alice", 1), ("alice", 2), ("alice", 3)]);
 }

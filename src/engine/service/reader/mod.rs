@@ -4,9 +4,8 @@
 //! arrived. The leader returns the read index once a quorum has confirmed that it still leads, and
 //! the read continues when this node has applied that index.
 //!
-//! A *round* is one request for a read index. Reads that arrive during a round share the next
-//! round, so many readers need only a few rounds. If most clients read again as soon as they are
-//! answered, the next round briefly waits for their reads ([`ringfence_replica::BatchDelay`]).
+//! A *round* is one request for a read index. A round doesn't wait for earlier ones. Reads share a
+//! round while the [pace](crate::pace) holds it back.
 
 mod errors;
 mod long;
@@ -18,9 +17,10 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use ringfence_consensus::{Consensus, ReadIndexError};
 use ringfence_core::Revision;
-use ringfence_replica::{BatchDelay, Replica, Stopping};
+use ringfence_replica::{Replica, Stopping};
 use tokio::{
     sync::{Notify, oneshot},
+    task::yield_now,
     time::{Instant, sleep, timeout},
 };
 
@@ -28,6 +28,7 @@ use tokio::{
 use crate::slow::SlowLog;
 use crate::{
     limits::{READS_WAITING_MAX, RETRY_AFTER_MS},
+    pace::Pace,
     proposer::{Acknowledged, ConsensusSlot, Proposer},
 };
 
@@ -38,13 +39,6 @@ pub use self::{
 
 /// The total time that a read waits for a leader, a quorum, and this node to catch up.
 pub const PATIENCE: Duration = Duration::from_secs(5);
-/// Maximum number of concurrent rounds (requests for a read index). With a limit of one, a read
-/// would often have to wait for the running round to finish before its own round could start.
-const ROUNDS_MAX: usize = 4;
-/// How long a round waits for the next reads from clients that were just answered. Those reads take
-/// a while to arrive, because each client has its own connection, and the machine may be busy
-/// serving them all.
-const ROUND_DELAY: Duration = Duration::from_millis(3);
 /// The pause after a failed attempt, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);
 
@@ -60,8 +54,7 @@ struct Inner {
     consensus: ConsensusSlot,
     acknowledged: Arc<Acknowledged>,
     rounds: Mutex<Rounds>,
-    /// Notified when the delayed round has collected all the reads that it is waiting for.
-    assembled: Notify,
+    round_ended: Notify,
     long: LongReads,
     #[cfg(not(madsim))]
     slow: Arc<SlowLog>,
@@ -74,36 +67,23 @@ struct Rounds {
     running: usize,
     /// The number of reads in the running rounds.
     in_rounds: usize,
-    delay: BatchDelay,
-    /// The number of reads that the next round waits for, if it is being delayed.
-    wanted: Option<usize>,
-}
-
-impl Rounds {
-    /// Whether another round may start beside the running ones. During a batch delay, only one
-    /// round may run.
-    fn may_begin(&self) -> bool {
-        let max = if self.delay.target(Instant::now()).is_some() { 1 } else { ROUNDS_MAX };
-        #[cfg(madsim)]
-        let max = if ringfence_probes::plant!(ReadJoinsRound) { 1 } else { max };
-        self.running < max
-    }
+    pace: Pace,
+    /// The leader whose latencies `pace` has.
+    leader: Option<u64>,
 }
 
 impl Reader {
     /// Creates a reader that uses the same node as this proposer.
     pub fn new(replica: Arc<Replica>, proposer: &Proposer, stopping: Stopping) -> Self {
         let consensus = proposer.consensus();
-        let rounds = Mutex::new(Rounds { delay: BatchDelay::new(ROUND_DELAY), ..Rounds::default() });
-        let (assembled, long) = (Notify::new(), LongReads::default());
         let inner = Inner {
             replica,
             stopping,
             consensus,
             acknowledged: proposer.acknowledged(),
-            rounds,
-            assembled,
-            long,
+            rounds: Mutex::default(),
+            round_ended: Notify::new(),
+            long: LongReads::default(),
             #[cfg(not(madsim))]
             slow: proposer.slow_log(),
         };
@@ -116,7 +96,8 @@ impl Reader {
     /// # Errors
     /// See [`ReadError`].
     pub async fn linearizable(&self) -> Result<(), ReadError> {
-        if self.inner.rounds.lock().waiting.len() >= READS_WAITING_MAX {
+        let open = |rounds: &Rounds| rounds.waiting.len() + rounds.in_rounds;
+        if open(&self.inner.rounds.lock()) >= READS_WAITING_MAX {
             return Err(ReadError::Overloaded { retry_after_ms: RETRY_AFTER_MS });
         }
         self.confirmed().await
@@ -236,12 +217,7 @@ impl Reader {
         let start = {
             let mut rounds = self.inner.rounds.lock();
             rounds.waiting.push(answer);
-            if rounds.wanted.is_some_and(|wanted| rounds.waiting.len() >= wanted) {
-                self.inner.assembled.notify_one();
-            }
-            let start = rounds.may_begin();
-            rounds.running += usize::from(start);
-            start
+            rounds.waiting.len() == 1
         };
         if start {
             tokio::spawn(run(self.inner.clone()));
@@ -257,82 +233,59 @@ async fn held_up(consensus: &ConsensusSlot) {
     }
 }
 
-/// Runs rounds one after another, as long as reads are waiting.
+/// Runs one round for the reads that wait.
 async fn run(inner: Arc<Inner>) {
+    let waiting = next_round(&inner).await;
+    let began = Instant::now();
+    let index = tokio::select! {
+        biased;
+        index = round(&inner) => index,
+        () = inner.stopping.wait() => Err(ReadError::Stopping),
+    };
+    #[cfg(madsim)]
+    {
+        let earlier = inner.rounds.lock().waiting.len();
+        ringfence_probes::messages::wait_for_confirmation().await;
+        let late = || inner.rounds.lock().waiting.split_off(earlier).into_iter();
+        ringfence_probes::plant!(ReadJoinsRound => late().for_each(|read| drop(read.send(index.clone()))));
+    }
+    let mut rounds = inner.rounds.lock();
+    rounds.running -= 1;
+    rounds.in_rounds -= waiting.len();
+    if index.is_ok() {
+        rounds.pace.answered(waiting.len(), began.elapsed());
+    }
+    drop(rounds);
+    inner.round_ended.notify_one();
+    for answer in waiting {
+        let _ = answer.send(index.clone());
+    }
+}
+
+/// Waits until a round may begin, and takes its reads.
+async fn next_round(inner: &Inner) -> Vec<oneshot::Sender<Result<u64, ReadError>>> {
+    // Let the reads that have arrived on other connections join.
+    yield_now().await;
+    let leader = inner.consensus.get().and_then(|node| node.leadership().leader);
     loop {
-        inner.assemble().await;
-        let Some(waiting) = inner.rounds.lock().next() else { return };
-        let index = tokio::select! {
-            biased;
-            index = round(&inner) => index,
-            () = inner.stopping.wait() => Err(ReadError::Stopping),
-        };
-        #[cfg(madsim)]
-        {
-            let earlier = inner.rounds.lock().waiting.len();
-            ringfence_probes::messages::wait_for_confirmation().await;
-            let late = || inner.rounds.lock().waiting.split_off(earlier).into_iter();
-            ringfence_probes::plant!(ReadJoinsRound => late().for_each(|read| drop(read.send(index.clone()))));
-        }
-        inner.rounds.lock().ended(waiting.len());
-        for answer in waiting {
-            let _ = answer.send(index.clone());
-        }
-    }
-}
-
-impl Rounds {
-    /// Takes the reads for the next round. Returns `None` if no reads are waiting, or if another
-    /// task will serve the waiting reads.
-    fn next(&mut self) -> Option<Vec<oneshot::Sender<Result<u64, ReadError>>>> {
-        let others_do = self.running > 1 && self.wanted.is_some();
-        self.waiting.retain(|answer| !answer.is_closed());
-        if self.waiting.is_empty() || others_do {
-            self.running -= 1;
-            return None;
-        }
-        self.in_rounds += self.waiting.len();
-        self.delay.leaves(Instant::now());
-        Some(std::mem::take(&mut self.waiting))
-    }
-
-    /// Records the end of a round that answers this many reads.
-    fn ended(&mut self, answered: usize) {
-        self.in_rounds -= answered;
-        match self.wanted {
-            // Another round is being delayed. Restart its delay, so that the clients that this
-            // round has answered have time to join the delayed round.
-            Some(_) => self.delay.restart(Instant::now()),
-            None => self.delay.answered(answered, answered, self.waiting.len() + self.in_rounds, Instant::now()),
-        }
-    }
-}
-
-impl Inner {
-    /// Waits for the next reads from clients that were just answered, if that pays off; see
-    /// [`BatchDelay`]. Only one round waits at a time.
-    async fn assemble(&self) {
-        let mut first = true;
-        loop {
-            let left = {
-                let (mut rounds, now) = (self.rounds.lock(), Instant::now());
-                let Some((wanted, until)) =
-                    rounds.delay.target(now).filter(|(wanted, _)| rounds.waiting.len() < *wanted)
-                else {
-                    rounds.wanted = rounds.wanted.filter(|_| first);
-                    return;
-                };
-                if first && rounds.wanted.is_some() {
-                    return;
-                }
-                rounds.wanted = Some(wanted);
-                until - now
+        let gap = {
+            let (mut rounds, now) = (inner.rounds.lock(), Instant::now());
+            if std::mem::replace(&mut rounds.leader, leader) != leader {
+                rounds.pace = Pace::default();
+            }
+            let at = rounds.pace.next_at(rounds.running, now);
+            #[cfg(madsim)]
+            let at =
+                if ringfence_probes::plant!(ReadJoinsRound) && rounds.running > 0 { Some(now + PATIENCE) } else { at };
+            let Some(at) = at else {
+                rounds.pace.sent(now);
+                rounds.running += 1;
+                rounds.in_rounds += rounds.waiting.len();
+                return std::mem::take(&mut rounds.waiting);
             };
-            first = false;
-            // A timeout is no error: the loop checks the deadline again, which other rounds may
-            // have extended.
-            let _ = timeout(left, self.assembled.notified()).await;
-        }
+            at - now
+        };
+        let _ = timeout(gap, inner.round_ended.notified()).await;
     }
 }
 

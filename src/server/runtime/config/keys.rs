@@ -118,6 +118,7 @@ pub const KEYS: &[Key] = &[
         "ID,…",
         "Ids of founding members that have never run; the others found the cluster without waiting for them",
     ),
+    key("leader_priority", "NUMBER", "The healthy voter with the highest priority leads"),
     key("heartbeat_ms", "MS", "Interval between an idle leader's heartbeats"),
     key(
         "election_timeout_ms_min",

@@ -169,6 +169,7 @@ impl Settings {
         let heartbeat_ms = reader.number("heartbeat_ms", 10..=10_000, " of milliseconds");
         let election_min = reader.number("election_timeout_ms_min", 30..=60_000, " of milliseconds");
         let election_max = reader.number("election_timeout_ms_max", 31..=120_000, " of milliseconds");
+        let leader_priority = reader.number("leader_priority", 0..=100, "");
         let snapshot_entries = reader.number("snapshot_entries", 100..=1_000_000_000, "");
         let snapshot_bytes = reader.number("snapshot_bytes", 1 << 20..=1 << 40, " of bytes");
         let keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "");
@@ -205,6 +206,7 @@ impl Settings {
         settings.node.heartbeat_ms = heartbeat_ms.unwrap_or(settings.node.heartbeat_ms);
         settings.node.election_timeout_ms_min = election_min.unwrap_or(settings.node.election_timeout_ms_min);
         settings.node.election_timeout_ms_max = election_max.unwrap_or(settings.node.election_timeout_ms_max);
+        settings.node.leader_priority = leader_priority.map_or(0, |priority| priority as u32);
         let elections_ms = FOUNDING_WAIT_ELECTIONS * settings.node.election_timeout_ms_max;
         settings.node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
         settings.node.snapshot_entries = snapshot_entries.unwrap_or(settings.node.snapshot_entries);

@@ -55,6 +55,7 @@ impl Settings {
         lines.extend([
             ("join", self.join.to_string()),
             ("founding_wait_ms", self.node.listens_before_founding.as_millis().to_string()),
+            ("leader_priority", self.node.leader_priority.to_string()),
             ("heartbeat_ms", self.node.heartbeat_ms.to_string()),
             ("election_timeout_ms_min", self.node.election_timeout_ms_min.to_string()),
             ("election_timeout_ms_max", self.node.election_timeout_ms_max.to_string()),

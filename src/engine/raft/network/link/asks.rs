@@ -2,7 +2,7 @@
 //! `LinkReply` frames in any order.
 //!
 //! Links carry the three frequent calls: heartbeats, read index requests and forwarded writes.
-//! Heartbeats are frequent because the leader needs a round of them to confirm a linearizable read.
+//! The confirmations of reads travel as heartbeats.
 
 use std::{
     collections::HashMap,

@@ -74,6 +74,7 @@ async fn a_replication_link_delivers_its_final_status_unchanged() {
 
 fn read(number: u64) -> pb::ReadIndexRequest {
     pb::ReadIndexRequest {
+        vote: None,
         sender: Some(pb::Sender { cluster: 1, node: number, to: 2, readmits: true, ..pb::Sender::default() }),
     }
 }

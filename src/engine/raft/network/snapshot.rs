@@ -1,0 +1,94 @@
+//! Sends a snapshot to a member.
+
+use std::{io::Read, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::StreamExt;
+use openraft_rt::AsyncRuntime;
+use ringfence_proto::peer as pb;
+use ringfence_replica::blocking;
+use tokio::sync::Notify;
+use tonic::{Request, Status, transport::Channel};
+
+use super::{SNAPSHOT_CHUNK_BYTES, traffic::transfer_time};
+use crate::{
+    codec,
+    runtime::Runtime,
+    snapshots::{SnapshotFile, Snapshots},
+    types::Vote,
+};
+
+/// How long a snapshot transfer may go without progress before it is abandoned. This must exceed
+/// the time that the receiver needs to sync and install the snapshot after receiving the last
+/// chunk.
+const SNAPSHOT_STALL: Duration = Duration::from_secs(30);
+/// The chunks that may still be on their way when the transport has taken the last one.
+const SNAPSHOT_CHUNKS_BUFFERED: usize = 6;
+
+/// Sends the header, with the file's length filled in, and then the snapshot file.
+pub async fn send_snapshot(
+    mut client: pb::peer_client::PeerClient<Channel>,
+    header: pb::SnapshotStart,
+    snapshots: Snapshots,
+    file: Box<SnapshotFile>,
+) -> Result<Vote, Status> {
+    let opened = blocking(move || snapshots.bytes(&file)).await;
+    let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
+    #[cfg(madsim)]
+    let target = header.sender.map_or(0, |sender| sender.to);
+    let start = pb::SnapshotStart { bytes, ..header };
+    let start = pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Start(start)) };
+    let chunks = futures::stream::unfold(Some(Input(input)), |input: Option<Input>| async move {
+        let (input, data) = read_chunk(input?).await?;
+        Some((pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Data(data)) }, Some(input)))
+    });
+    // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
+    // snapshot.
+    let moved = Arc::new(Notify::new());
+    let taken = moved.clone();
+    let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
+    #[cfg(madsim)]
+    let stream = super::append::in_order("snapshot", target, stream);
+    let answer = while_progressing(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
+    codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// Awaits a transfer, and abandons it if `moved` reports no progress for too long. The timeout is
+/// needed because a lost message causes no error by itself.
+async fn while_progressing<T>(
+    moved: &Notify,
+    transfer: impl Future<Output = Result<T, Status>> + Send,
+) -> Result<T, Status> {
+    #[cfg(madsim)]
+    ringfence_probes::plant!(StalledSnapshotAwaited => return transfer.await);
+    let mut transfer = std::pin::pin!(transfer);
+    let stall = SNAPSHOT_STALL + transfer_time(SNAPSHOT_CHUNKS_BUFFERED * SNAPSHOT_CHUNK_BYTES);
+    loop {
+        tokio::select! {
+            biased;
+            ended = &mut transfer => return ended,
+            moving = Runtime::timeout(stall, moved.notified()) => {
+                moving.map_err(|_| Status::deadline_exceeded("the snapshot's transfer has stalled"))?;
+            }
+        }
+    }
+}
+
+/// The snapshot file that is being sent.
+struct Input(Box<dyn Read + Send>);
+
+async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
+    let read = blocking(move || {
+        let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
+        let read = (&mut input.0).take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut data);
+        read.map(|_| (input, Bytes::from(data)))
+    });
+    match read.await {
+        Ok(Ok((input, data))) if !data.is_empty() => Some((input, data)),
+        Ok(Ok(_)) => None,
+        Ok(Err(error)) | Err(error) => {
+            tracing::warn!(%error, "a snapshot can't be read while it is sent");
+            None
+        }
+    }
+}

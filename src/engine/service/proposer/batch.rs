@@ -1,0 +1,177 @@
+//! Proposes or forwards one batch of writes, and answers its callers.
+
+use std::{sync::Arc, time::Duration};
+
+use ringfence_consensus::{ForwardError, ProposeError};
+use ringfence_core::Entry;
+use ringfence_metrics::{ENTRY_COMMIT, ENTRY_REQUESTS};
+use tokio::time::Instant;
+
+use super::{
+    clock::{Clock, wall_ms},
+    errors::WriteError,
+    group::{Group, Replies},
+    inner::Inner,
+    lanes::Kind,
+    queue::Queue,
+};
+#[cfg(not(madsim))]
+use crate::slow;
+use crate::trace::TraceSpan;
+
+/// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
+const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);
+
+/// The current destination of writes.
+pub(super) enum Way {
+    /// This node is the leader, and has started its clock.
+    Here(Arc<Clock>),
+    /// Another member, with this id, is the leader.
+    There(u64),
+}
+
+/// The outcome of a batch.
+enum Fate {
+    /// The batch was applied.
+    Done(Replies),
+    /// The batch was certainly not applied.
+    NotDone,
+    /// The batch may have been applied.
+    Unknown,
+    Stopped,
+}
+
+/// Sends a batch and handles its outcome. Returns whether it was applied.
+pub(super) async fn carry(inner: &Inner, kind: Kind, way: &Way, batch: Vec<Group>) -> bool {
+    let fate = tokio::select! {
+        biased;
+        fate = send(inner, way, &batch) => fate,
+        // The leader's answer can't reach a member that is cut off.
+        () = inner.consensus.until(|now| now.cut_off), if matches!(way, Way::There(_)) => Fate::Unknown,
+    };
+    let is_done = matches!(fate, Fate::Done(_));
+    settle(inner.lanes.of(kind), batch, fate);
+    is_done
+}
+
+async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
+    let Some(node) = inner.node() else {
+        return Fate::Stopped;
+    };
+    let requests: Vec<_> = batch.iter().flat_map(|group| group.requests.iter().cloned()).collect();
+    let count = requests.len();
+    let fate = match way {
+        Way::Here(clock) => {
+            let mut admitted = inner.quota.admit(requests);
+            let requests = std::mem::take(&mut admitted.requests);
+            if requests.is_empty() {
+                return Fate::Done(admitted.replies(Vec::new()));
+            }
+            ENTRY_REQUESTS.add(requests.len() as u64);
+            let begun = Instant::now();
+            let entry = Entry { clock_ms: clock.now_ms(), wall_ms: wall_ms(), requests };
+            #[cfg(madsim)]
+            inner.replica.foresee(&entry);
+            match node.propose(entry).await {
+                Ok(proposed) => {
+                    let time = begun.elapsed();
+                    ENTRY_COMMIT.took(time);
+                    #[cfg(not(madsim))]
+                    note_times(inner, batch, begun, time, slow::Way::Here(proposed.index));
+                    Fate::Done(admitted.replies(proposed.replies))
+                }
+                Err(ProposeError::NotLeader { .. }) => Fate::NotDone,
+                Err(ProposeError::Unknown) => {
+                    #[cfg(madsim)]
+                    ringfence_probes::hit(ringfence_probes::marks::WRITE_WITHOUT_QUORUM);
+                    admitted.outcome_unknown();
+                    Fate::Unknown
+                }
+                Err(ProposeError::Stopped) => Fate::Stopped,
+            }
+        }
+        Way::There(leader) => {
+            let last = batch.iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
+            let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
+            // Planted mistake: time out too early, and resend writes that may have been applied.
+            #[cfg(madsim)]
+            let left = if ringfence_probes::plant!(ForwardedTwice) { left / 8 } else { left };
+            #[cfg(madsim)]
+            ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
+            #[cfg(not(madsim))]
+            let begun = Instant::now();
+            let spans = forwarded(batch);
+            let traces = spans.iter().map(|span| span.trace().to_string()).collect();
+            let answer = node.forward_propose(*leader, requests, traces, left).await;
+            spans.into_iter().for_each(|span| span.record_forward(*leader));
+            match answer {
+                Ok(replies) => {
+                    #[cfg(not(madsim))]
+                    note_times(inner, batch, begun, begun.elapsed(), slow::Way::There(*leader));
+                    #[cfg(madsim)]
+                    ringfence_probes::hit(ringfence_probes::marks::WRITE_FORWARDED);
+                    inner.acknowledged.note(&replies);
+                    Fate::Done(replies)
+                }
+                #[cfg(madsim)]
+                Err(ForwardError::Unknown(_)) if ringfence_probes::plant!(ForwardedTwice) => Fate::NotDone,
+                Err(ForwardError::NotLeader { .. } | ForwardError::Unreachable(_)) => Fate::NotDone,
+                Err(ForwardError::Unknown(_)) => Fate::Unknown,
+            }
+        }
+    };
+    match fate {
+        // If the number of replies is wrong, the replies can't be matched to their callers.
+        Fate::Done(replies) if replies.len() != count => Fate::Unknown,
+        fate => fate,
+    }
+}
+
+/// Starts a forwarding span in each trace of the batch.
+fn forwarded(batch: &[Group]) -> Vec<TraceSpan> {
+    let spans = batch.iter().flat_map(|group| &group.spans);
+    spans.filter_map(|span| span.trace().span(std::time::Instant::now())).collect()
+}
+
+/// Records a batch's queue and commit times in its traces, and logs slow writes.
+#[cfg(not(madsim))]
+fn note_times(inner: &Inner, batch: &[Group], left: Instant, commit: Duration, way: slow::Way) {
+    for group in batch {
+        let queue = super::group::PATIENCE.saturating_sub(group.deadline - left);
+        inner.slow.write(&group.requests, queue, commit, way);
+        for span in &group.spans {
+            match way {
+                slow::Way::Here(entry) => span.record_entry(left.into_std(), commit, entry),
+                slow::Way::There(_) => span.record_queue(left.into_std()),
+            }
+        }
+    }
+}
+
+/// Answers a batch's callers, or requeues its writes where that is safe.
+fn settle(queue: &Queue, batch: Vec<Group>, fate: Fate) {
+    match fate {
+        Fate::Done(replies) => {
+            let mut replies = replies.into_iter();
+            for group in batch {
+                let own: Replies = replies.by_ref().take(group.requests.len()).collect();
+                group.answer(Ok(own));
+            }
+        }
+        Fate::Stopped => answer_all(batch, &WriteError::Stopping),
+        Fate::NotDone => queue.put_back(batch),
+        Fate::Unknown => {
+            let now = Instant::now();
+            let batch = batch.into_iter().map(|group| Group { maybe_done: true, ..group });
+            let (again, over): (Vec<_>, Vec<_>) = batch.partition(|group| group.repeatable && group.deadline > now);
+            answer_all(over, &WriteError::Unknown);
+            queue.put_back(again);
+        }
+    }
+}
+
+pub(super) fn answer_all(groups: Vec<Group>, error: &WriteError) {
+    for group in groups {
+        group.answer(Err(error.clone()));
+    }
+}
