@@ -1,19 +1,23 @@
 //! A session expires in the first log entry at or after its deadline. The deadline is one TTL after
-//! the session's last renewal. Also, every acknowledged renewal is in the log.
+//! the session's last renewal. Also, every acknowledged renewal is in the log, and found its
+//! session alive.
 //!
 //! All times are read from the state's clock, so clock drift and message delays don't affect the
 //! check.
 
 use std::collections::BTreeMap;
 
+use ringfence_probes::hit;
+
 use super::{
     Findings,
     facts::{Facts, time},
+    marks,
 };
 use crate::history::{Renewed, Time};
 
 /// Maximum number of sessions that one entry expires.
-const EXPIRIES_MAX: usize = 256;
+pub(super) const EXPIRIES_MAX: usize = 256;
 
 struct Session {
     ttl_ms: u64,
@@ -37,6 +41,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             }
         }
         let due = |(_, session): &(&u64, &Session)| session.deadline_ms <= clock_ms;
+        if entry.expired.len() == EXPIRIES_MAX && sessions.iter().any(|session| due(&session)) {
+            hit(marks::EXPIRIES_LEFT);
+        }
         let late = sessions.iter().find(due).filter(|_| entry.expired.len() < EXPIRIES_MAX);
         if let Some((session, Session { deadline_ms, .. })) = late {
             let what = format!("session {session} is there after entry {index} at {clock_ms} ms of the state's clock");
@@ -49,6 +56,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         }
         for id in &entry.renewed {
             if let Some(session) = sessions.get_mut(id) {
+                if session.deadline_ms <= clock_ms {
+                    findings.broken(at, format!("entry {index} renewed session {id} after its deadline"));
+                }
                 session.deadline_ms = clock_ms + session.ttl_ms;
             }
             renewed.entry(*id).or_default().push(at);
@@ -109,5 +119,17 @@ mod tests {
         };
         accepts(check, &told(450, 550));
         rejects(check, &told(510, 550), "wasn't");
+    }
+
+    #[test]
+    fn a_session_that_a_full_entry_leaves_over_is_not_renewed() {
+        let left_over = |renewed| {
+            let mut history = session(1_500);
+            let full = Entry { clock_ms: Some(1_500), expired: (100..356).collect(), renewed, ..Entry::default() };
+            history.entries.insert(3, full);
+            history
+        };
+        accepts(check, &left_over(vec![]));
+        rejects(check, &left_over(vec![7]), "after its deadline");
     }
 }

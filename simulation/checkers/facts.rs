@@ -1,6 +1,6 @@
 //! Facts about a history that several checkers need, computed once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::history::{Action, Answer, Call, Ended, History, Mode, Server, Time, Version};
@@ -286,6 +286,16 @@ impl<'a> Facts<'a> {
             _ => None,
         });
         revisions.max().unwrap_or_default()
+    }
+
+    /// Returns the sessions that were opened in or after an entry that ended them.
+    pub fn reopened(&self) -> BTreeSet<u64> {
+        let (mut ended, mut reopened) = (BTreeSet::new(), BTreeSet::new());
+        for entry in self.history.entries.values() {
+            ended.extend(entry.expired.iter().chain(&entry.closed).copied());
+            reopened.extend(entry.alive.iter().map(|(session, _)| *session).filter(|session| ended.contains(session)));
+        }
+        reopened
     }
 
     /// Returns, in sorted order, every key that starts with `prefix` and was ever written.

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Findings,
+    deadlines::EXPIRIES_MAX,
     facts::{Facts, time},
     weather::{STAMPS, Weather},
 };
@@ -66,6 +67,8 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     // at all, the check for late expiry is skipped.
     let mut renewed: BTreeMap<u64, Time> = BTreeMap::new();
     let exact = facts.history.entries.values().any(|entry| !entry.renewed.is_empty());
+    let full = facts.history.entries.iter().filter(|(_, entry)| entry.expired.len() >= EXPIRIES_MAX);
+    let full: Vec<Time> = full.map(|(index, _)| facts.shown_at(*index)).collect();
     for (&index, entry) in &facts.history.entries {
         let Some(at) = facts.applied_at(index) else { continue };
         for session in &entry.expired {
@@ -78,7 +81,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 );
             }
             if let (Some(from), Some(ttl_ms), true) = (renewed.remove(session), ttls.get(session), exact) {
-                let latest = latest(facts, &weather, from, at, *ttl_ms);
+                // Each entry that is full of expiries can make the others wait for one more round.
+                let rounds = full.iter().filter(|then| (from..at).contains(*then)).count() as Time;
+                let latest = latest(facts, &weather, from, at, *ttl_ms) + rounds * (SLACK + weather.delay(from, at));
                 if at > latest {
                     let what =
                         format!("session {session} expired at {}; {} would have been in time", time(at), time(latest));

@@ -21,6 +21,7 @@ mod levels;
 mod linearizable_keys;
 mod linearizable_locks;
 mod looks;
+mod marks;
 mod numbered_names;
 mod one_effect;
 mod one_owner;
@@ -34,8 +35,10 @@ mod reads;
 mod redis;
 mod replicas;
 mod restores;
+mod retries;
 mod revision_order;
 mod search;
+mod session_ends;
 mod stamps;
 mod terms;
 mod tokens;
@@ -80,6 +83,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("alarms", "no member is quarantined, differs or loses its log without a cause", alarms::check),
     ("durability", "no acknowledged write is lost", durability::check),
     ("one_effect", "a write is done once, and one that was refused isn't done", one_effect::check),
+    ("retries", "a resent write gets its first answer, for the last 64 numbers", retries::check),
     ("certainty", "a client reports no refusal while an earlier attempt may be done", certainty::check),
     ("revision_order", "revisions follow real time", revision_order::check),
     ("reads", "a read shows the state of the revision that it names", reads::check),
@@ -101,6 +105,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("linearizable_locks", "some order of the calls about a lock explains all answers", linearizable_locks::check),
     ("leases", "a session lives as long as its lease, and little longer", leases::check),
     ("deadlines", "by the state's clock sessions end at their deadlines, and renewals move them", deadlines::check),
+    ("session_ends", "a session's keys and claims end with it, all at once", session_ends::check),
     ("stamps", "no leader sets the state's clock back", stamps::check),
     ("watches", "a watcher receives each change once, in order, and nothing else", watches::check),
     ("restores", "a restore keeps owners and leases, drops waiters, and gives higher tokens", restores::check),
@@ -119,6 +124,8 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("zk_zxids", "a client's zxids never go back", zookeeper::zxids::check),
     ("zk_watches", "each event comes once, before any reply that shows the change", zookeeper::watches::check),
     ("zk_sessions", "a session lasts one timeout after its client's last message", zookeeper::sessions::check),
+    ("zk_freshness", "new connections, writes and linearizable reads miss nothing", zookeeper::freshness::check),
+    ("zk_ephemerals", "an ephemeral node stays while its session lives", zookeeper::ephemerals::check),
     ("zk_lock", "the lock recipe has one owner, and its czxid grows", zookeeper::lock::check),
     ("redis_linearizable", "the log explains every reply, and a call every change", redis::linearizable::check),
     ("redis_owners", "no two holders believe in a lock at the same time", redis::owners::check),

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Findings;
+use ringfence_probes::hit;
+
 use super::facts::{Facts, say};
 use super::transactions;
+use super::{Findings, marks};
 use crate::history::{Action, Answer, Call, Ended, Version};
 use crate::report::words;
 
@@ -71,6 +73,12 @@ fn wrong(call: &Call, writes: &[(&str, &str)], by_value: &ByValue<'_>) -> Option
         return Some(format!("done in parts, in revisions {made:?}"));
     }
     let made = *made.first()?;
+    if made.is_some() && call.ended == Ended::Unknown {
+        hit(marks::UNANSWERED_DONE);
+    }
+    if made.is_some() && writes.len() > 1 {
+        hit(marks::SEVERAL_KEYS);
+    }
     match (&call.ended, made) {
         (Ended::Ok(Answer::Wrote { revision }), made) if made != Some(*revision) => Some(format!(
             "acknowledged with revision {revision}, and {}",

@@ -1,5 +1,5 @@
 //! The log never shows conflicting owners of a lock. Also, no client believes that it owns a lock
-//! after a conflicting claim was granted.
+//! after a conflicting claim was granted or, in a simulated world, after its own claim has ended.
 //!
 //! The second guarantee holds only if clocks drift by less than the allowed maximum.
 
@@ -127,6 +127,12 @@ fn believes(facts: &Facts<'_>, locks: &BTreeMap<&str, Lock>, belief: &Belief, fi
     if let Some((index, other)) = other.filter(|(index, other)| *index >= ended && other != token) {
         let how = how_it_ended(facts, name, *token, claim.session, ended);
         findings.broken(*at, format!("{}, and entry {index} had granted it to token {other}\n{how}", who()));
+    } else if facts.history.entries.get(&ended).is_some_and(|entry| entry.clock_ms.is_some())
+        && facts.shown_at(ended) < *at
+    {
+        // Only a replica's own report has the exact time of the end.
+        let how = how_it_ended(facts, name, *token, claim.session, ended);
+        findings.broken(*at, format!("{}, which the cluster had freed\n{how}", who()));
     }
 }
 
@@ -269,5 +275,16 @@ mod tests {
         accepts(check, &history);
         history.beliefs = at(50);
         rejects(check, &history, "token 5");
+    }
+
+    #[test]
+    fn a_belief_that_outlasts_its_claim_is_rejected_without_a_successor() {
+        let alone = |at| {
+            let mut history = believed(at, 1);
+            history.entries.insert(3, Entry { clock_ms: Some(0), ..leaves("l", 1, 1, 3, &[]) });
+            history
+        };
+        accepts(check, &alone(19));
+        rejects(check, &alone(21), "had freed");
     }
 }

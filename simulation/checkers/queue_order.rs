@@ -4,9 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringfence_probes::hit;
+
 use super::{
     Findings,
     facts::{Facts, acquired, time},
+    marks,
     permits::Permits,
     queues::{Queue, Queues},
     weather::Weather,
@@ -60,6 +63,9 @@ fn wrong(queue: &Queue, set: &Permits, granted: &BTreeSet<u64>) -> Option<String
                 },
                 _ => false,
             };
+        if !open && first == Mode::Shared && *mode == Some(Mode::Shared) {
+            hit(marks::READER_WAITED);
+        }
         match (open, owner) {
             (true, false) => {
                 return Some(format!("token {token} waits, although nobody is in its way: {}", say(queue)));

@@ -1,8 +1,10 @@
 //! A read or a backup shows exactly the state at the revision that it reports. Every revision that
 //! hasn't been compacted can be read.
 
-use super::Findings;
+use ringfence_probes::hit;
+
 use super::facts::{Facts, say};
+use super::{Findings, marks};
 use crate::history::{Action, Answer, Ended, Seen};
 use crate::report::words;
 
@@ -15,6 +17,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             findings.broken(call.end, format!("nobody compacted beyond revision {revision}: {}", say(call)));
         }
         let Ended::Ok(Answer::Read { found, revision }) = &call.ended else { continue };
+        if matches!(call.action, Action::ListAt { .. }) && facts.compacted_by(call.end) == *revision {
+            hit(marks::OLDEST_REVISION);
+        }
         let expected = match &call.action {
             Action::Get { key, .. } => state_of([key.as_str()].into_iter(), facts, *revision),
             Action::List { prefix, .. } | Action::ListAt { prefix, .. } => state(facts, prefix, *revision),

@@ -2,11 +2,16 @@
 //! that it issues afterwards is higher than the sum of the backup's revision and the number of
 //! revisions that the restore skips.
 
-use super::{Findings, facts::Facts};
+use ringfence_probes::hit;
+
+use super::{Findings, facts::Facts, marks};
 use crate::history::Restore;
 
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     for restore in &facts.history.restores {
+        if !restore.saved.waiters.is_empty() {
+            hit(marks::RESTORED_QUEUE);
+        }
         if let Some(wrong) = wrong(restore) {
             findings.broken(restore.at, format!("a cluster restored from revision {} {wrong}", restore.revision));
         }

@@ -5,9 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use super::Findings;
+use ringfence_probes::hit;
+
 use super::facts::{Facts, time};
 use super::reads;
+use super::{Findings, marks};
 use crate::history::{Told, Version, Wants, Watch};
 use crate::report::words;
 
@@ -106,6 +108,7 @@ impl Following<'_> {
     }
 
     fn progress(&mut self, revision: u64) -> Result<(), String> {
+        hit(marks::PROGRESS);
         if let Some(missing) =
             self.after().first().filter(|missing| self.next.is_some() && missing.revision <= revision)
         {

@@ -18,6 +18,7 @@ pub mod patterns;
 pub mod recorder;
 pub mod redis;
 mod restores;
+pub mod retries;
 mod servers;
 mod waits;
 mod watches;
@@ -82,6 +83,8 @@ pub struct History {
     pub waits: Vec<Wait>,
     /// The unanswered attempts of numbered puts, in order of time.
     pub lost_answers: Vec<LostAnswer>,
+    /// The attempts of the writes that a worker resends on purpose, sorted by start time.
+    pub retries: Vec<retries::Attempt>,
     /// The restores from backups, in order of time.
     pub restores: Vec<Restore>,
     /// The times at which faults in clients' messages or connections began or ended. The flag is
@@ -91,6 +94,8 @@ pub struct History {
     pub patterns: Vec<patterns::Noted>,
     /// The connections of ZooKeeper clients, in the order in which they began.
     pub zookeeper: Vec<zookeeper::Connection>,
+    /// True if the servers' `zookeeper_reads` is `linearizable`.
+    pub zookeeper_reads_linearizably: bool,
     pub redis: redis::Redis,
     pub coordination: coordination::Coordination,
     /// The effects of each applied log entry, by index.

@@ -10,6 +10,8 @@ pub const PREFIX: &str = "sim:";
 /// The channel on which all messages are published. Each message is unique, and is enclosed in
 /// square brackets.
 pub const CHANNEL: &str = "news";
+/// The keys that only `INCR` writes; see [`Tally`].
+pub const COUNTERS: [&str; 3] = ["tally:a", "tally:b", "tally:c"];
 /// For a lock that is based on `TIME`: how long the lock's key stays after the holder's deadline
 /// has passed.
 pub const KEY_OUTLASTS_MS: u64 = 1_000;

@@ -271,6 +271,8 @@ pub struct Totals {
     /// For each checker, the number of seeds in which it couldn't reach a verdict on some part of
     /// the history.
     pub unknown: BTreeMap<String, u64>,
+    /// For each mark, the number of seeds that hit it.
+    pub seeds_with_mark: BTreeMap<String, u64>,
     pub figures: Figures,
     /// A summary of each seed, in the order in which they were added.
     pub runs: Vec<Brief>,
@@ -283,6 +285,9 @@ impl Totals {
         let checkers: BTreeSet<&String> = run.unknown.iter().map(|(checker, _)| checker).collect();
         for checker in checkers {
             *self.unknown.entry(checker.clone()).or_default() += 1;
+        }
+        for (mark, hits) in &run.figures.marks {
+            *self.seeds_with_mark.entry(mark.clone()).or_default() += u64::from(*hits > 0);
         }
         self.figures.add(&run.figures);
         self.runs.push(Brief {

@@ -81,7 +81,7 @@ fn the_report_has_aligned_columns() {
         "\nFaults that had an effect\n  alone            2\n  kill             2\n  without effect   2\n",
         "  locks handed over     2\n",
         "Checkers that gave up on a part, in how many seeds\n  linearizable   2\n",
-        "\nMarks that were hit\n  a leader fell   6\n",
+        "\nMarks that were hit: how often, and in how many seeds\n  a leader fell   6   2\n",
         "is a failure)\n  a disk was full\n",
     ] {
         assert!(text.contains(wanted), "{wanted:?} is not in\n{text}");

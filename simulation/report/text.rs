@@ -65,9 +65,12 @@ impl Totals {
 
     fn marks_text(&self, all_marks: &[&str]) -> String {
         let mut text = String::new();
-        let hit = counts(self.figures.marks.iter().filter(|(_, hits)| **hits > 0));
+        let row = |(mark, hits): (&String, &u64)| {
+            vec![mark.clone(), hits.to_string(), self.seeds_with_mark.get(mark).unwrap_or(&0).to_string()]
+        };
+        let hit: Vec<_> = self.figures.marks.iter().filter(|(_, hits)| **hits > 0).map(row).collect();
         if !hit.is_empty() {
-            text.push_str(&section("Marks that were hit", &hit));
+            text.push_str(&section("Marks that were hit: how often, and in how many seeds", &hit));
         }
         let missed = self.never_hit(all_marks);
         if !missed.is_empty() {

@@ -71,6 +71,8 @@ enum SimulatedKind {
     Archivist,
     Contender,
     Resender,
+    Straggler,
+    Crowd,
     Inspector,
     Expirer,
     ZooKeeperPipeliner,
@@ -186,6 +188,7 @@ fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
     // their order.
     kinds.retain(|kind| *kind != Kind::Command(SimulatedKind::Connected));
     kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(SimulatedKind::Moment(kind))));
+    kinds.push(Kind::Command(SimulatedKind::Crowd));
     kinds
 }
 
@@ -202,7 +205,7 @@ fn technique(kind: Kind) -> Option<Technique> {
 }
 
 #[cfg(madsim)]
-fn commands(weights: &Weights) -> [(Kind, u64); 14] {
+fn commands(weights: &Weights) -> [(Kind, u64); 15] {
     let commands = &weights.commands;
     [
         (SimulatedKind::Transactor, commands.transactors),
@@ -219,6 +222,7 @@ fn commands(weights: &Weights) -> [(Kind, u64); 14] {
         (SimulatedKind::Intruder, commands.ruled.min(1)),
         (SimulatedKind::Listener, commands.contenders.min(2)),
         (SimulatedKind::Resender, commands.resenders),
+        (SimulatedKind::Straggler, commands.resenders.min(1)),
     ]
     .map(|(kind, number)| (Kind::Command(kind), number))
 }
@@ -302,7 +306,7 @@ fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> 
 #[cfg(madsim)]
 fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     use super::{
-        commands::{backups, claims, connections, ends, raw_watches, rules, settings, transactions, users},
+        commands::{backups, claims, connections, edges, ends, raw_watches, rules, settings, transactions, users},
         coordination, redis,
     };
     match kind {
@@ -316,6 +320,8 @@ fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = (
         SimulatedKind::Archivist => Box::pin(backups::archivist(worker)),
         SimulatedKind::Contender => Box::pin(super::plain::contender(worker)),
         SimulatedKind::Resender => Box::pin(super::plain::resender(worker)),
+        SimulatedKind::Straggler => Box::pin(edges::straggler(worker)),
+        SimulatedKind::Crowd => Box::pin(edges::crowd(worker)),
         SimulatedKind::Inspector => Box::pin(super::plain::inspector(worker)),
         SimulatedKind::Expirer => Box::pin(ends::expirer(worker)),
         SimulatedKind::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),

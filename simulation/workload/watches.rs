@@ -36,6 +36,13 @@ pub(super) async fn watcher(mut worker: Worker) {
     }
 }
 
+/// Watches the next changes below a prefix for a while.
+#[cfg(madsim)]
+pub(super) async fn watch_prefix(worker: &mut Worker, prefix: &str) {
+    let plan = WatchPlan { prefix: prefix.to_owned(), from: 0, snapshot: false, progress: None };
+    watch(worker, &plan, false, 0.0).await;
+}
+
 /// The options of a watch.
 #[derive(Clone, Debug)]
 struct WatchPlan {

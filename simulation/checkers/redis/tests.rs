@@ -1,5 +1,7 @@
 use std::collections::BTreeMap;
 
+use ringfence_core::KeyVersion;
+
 use super::{expiry, linearizable, messages, owners, scripts, tokens};
 use crate::{
     checkers::hand::{accepts, calls, log, rejects, version},
@@ -213,4 +215,29 @@ fn a_script_over_several_keys_is_atomic_and_runs_once_in_order() {
     two_workers.redis.tallies[1].start += 1;
     accepts(scripts::check, &two_workers);
     rejects(scripts::check, &pipeline(Outcome::Refused("LOADING".into()), got(2, 2, "a")), "despite");
+}
+
+#[test]
+fn a_scripts_message_shares_the_revision_of_its_write() {
+    let deleted_in = |index| {
+        let leave = call(1, 400, Command::Leave { holder: "a".into(), ttl_ms: 1 }, number(1));
+        let mut history = subscribed(&[], vec![leave]);
+        history.entries.get_mut(&index).unwrap().changes.push(version(index, "redis/0/sim:k", None));
+        history
+    };
+    accepts(messages::check, &deleted_in(1));
+    rejects(messages::check, &deleted_in(2), "without the write");
+}
+
+#[test]
+fn a_counter_keeps_its_token() {
+    let counted = |tokens: [u64; 2]| {
+        let stored =
+            |create_revision| KeyVersion { key: "redis/0/tally:a".into(), create_revision, ..KeyVersion::default() };
+        let mut history = history(&[], vec![]);
+        history.entries.get_mut(&1).unwrap().versions = tokens.map(stored).into();
+        history
+    };
+    accepts(tokens::check, &counted([1, 1]));
+    rejects(tokens::check, &counted([1, 2]), "replaced token 1");
 }

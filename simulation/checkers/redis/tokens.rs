@@ -1,14 +1,17 @@
 //! Each new value of a Redis string has a higher token than all earlier values, and renewals keep
 //! the token. The `redis_linearizable` checker compares the replies to `RINGFENCE.TOKEN` with these
-//! tokens.
+//! tokens. `INCR` keeps the token too.
+
+use ringfence_probes::hit;
 
 use super::replay::Replay;
 use crate::{
-    checkers::{Findings, facts::Facts},
-    history::redis::Value,
+    checkers::{Findings, facts::Facts, marks},
+    history::redis::{COUNTERS, Value},
 };
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
+    counters(facts, findings);
     let replay = Replay::of(facts);
     for (key, changes) in &replay.changes {
         let mut highest = 0;
@@ -24,6 +27,21 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
                 findings.broken(at, format!("{key}: the new holder {holder} has token {token}, after token {highest}"));
             }
             highest = highest.max(token);
+        }
+    }
+}
+
+fn counters(facts: &Facts<'_>, findings: &mut Findings) {
+    for key in COUNTERS.map(|name| format!("redis/0/{name}")) {
+        let mut token = None;
+        for (index, entry) in &facts.history.entries {
+            for version in entry.versions.iter().filter(|version| version.key == key.as_bytes()) {
+                let Some(old) = token.replace(version.create_revision) else { continue };
+                hit(marks::REDIS_COUNTED);
+                if old != version.create_revision {
+                    findings.broken(facts.shown_at(*index), format!("{key}: INCR replaced token {old}"));
+                }
+            }
         }
     }
 }

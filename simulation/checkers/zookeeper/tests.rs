@@ -1,4 +1,4 @@
-use super::{lock, reads, replies, sessions, watches, writes, zxids};
+use super::{ephemerals, freshness, lock, reads, replies, sessions, watches, writes, zxids};
 use crate::{
     checkers::hand::{accepts, calls, changes, log, rejects, version},
     history::{Changed, Condition, Entry, History, Machine, zookeeper::*},
@@ -214,4 +214,29 @@ fn two_owners_and_a_smaller_czxid_are_rejected() {
     rejects(lock::check, &history(&[owns("/d/a", 2, 2), owns("/d/b", 4, 4)]), "both own");
     rejects(lock::check, &history(&[owns("/d/c", 6, 6), owns("/d/b", 4, 8)]), "goes back");
     rejects(lock::check, &history(&[owns("/d/a", 3, 3)]), "has no node");
+}
+
+#[test]
+fn only_a_plain_read_on_an_older_connection_may_be_stale() {
+    let mut stale = history(&[get(1), got(1, 2, 2)]);
+    accepts(freshness::check, &stale);
+    rejects(freshness::check, &History { zookeeper_reads_linearizably: true, ..stale.clone() }, "before the request");
+    stale.zookeeper[0].greeted = 3;
+    rejects(freshness::check, &stale, "before the handshake");
+    let missing = |zxid| history(&[set(1, "/d/a", &["lost"]), reply(1, zxid, Answer::Missing)]);
+    accepts(freshness::check, &missing(8));
+    rejects(freshness::check, &missing(7), "before the request");
+}
+
+#[test]
+fn an_ephemeral_node_and_a_close_wait_for_the_end_of_the_session() {
+    let create = Change::Create { path: "/d/a".into(), data: "v2".into(), is_queued: true };
+    let create = ask(1, Request::Write(vec![create]));
+    let delete = ask(2, Request::Write(vec![Change::Delete { path: "/d/a".into() }]));
+    accepts(ephemerals::check, &history(&[create.clone(), delete]));
+    let mut closed = history(&[create, ask(2, Request::Close), done(2, 5)]);
+    rejects(ephemerals::check, &closed, "/d/a is gone");
+    rejects(ephemerals::check, &closed, "still open");
+    closed.entries.get_mut(&5).unwrap().closed.push(0);
+    accepts(ephemerals::check, &closed);
 }

@@ -136,7 +136,7 @@ impl<'a> Tree<'a> {
 
 /// Returns the session that requested each ephemeral node, indexed by the node's data. The workload
 /// never changes an ephemeral node's data.
-fn owners(history: &History) -> BTreeMap<&str, u64> {
+pub(super) fn owners(history: &History) -> BTreeMap<&str, u64> {
     let mut owners = BTreeMap::new();
     for connection in &history.zookeeper {
         for (_, message) in &connection.messages {

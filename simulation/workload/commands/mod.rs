@@ -7,6 +7,7 @@
 //! - `t/…` is written by transactions.
 //! - `o/…` is written by numbered writes that must be applied in their connection's order.
 //! - `r/…` is written while the access rules change.
+//! - `n/…` is written by resent writes, and `g/…` by sessions that are opened again.
 //! - `q/…` holds sequential keys, whose names end with a number.
 //!
 //! Transactions also claim the locks that all other workers use.
@@ -14,6 +15,7 @@
 pub(super) mod backups;
 pub(super) mod claims;
 pub(super) mod connections;
+pub(super) mod edges;
 pub(super) mod ends;
 pub(super) mod raw_watches;
 pub(super) mod rules;

@@ -9,6 +9,7 @@ mod numbered_writes;
 mod oldest_revision;
 mod read_after_write;
 mod slow_watches;
+mod wide_revisions;
 
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ pub(super) enum Kind {
     ReadAfterWrite,
     SlowWatches,
     LongWaits,
+    WideWrites,
+    WideWatches,
 }
 
 impl Kind {
@@ -43,12 +46,13 @@ impl Kind {
             Self::OldestRevision => Technique::OldestRevision,
             Self::ReadAfterWrite => Technique::SlowConfirmations,
             Self::SlowWatches | Self::LongWaits => Technique::FallingBehind,
+            Self::WideWrites | Self::WideWatches => Technique::SmallParts,
         }
     }
 }
 
 /// The workers of a world with rare moments. Three of them contend for one lock.
-pub(super) const WORKERS: [Kind; 10] = [
+pub(super) const WORKERS: [Kind; 13] = [
     Kind::BriefLocks,
     Kind::Bursts,
     Kind::LastRenewals,
@@ -56,6 +60,9 @@ pub(super) const WORKERS: [Kind; 10] = [
     Kind::OldestRevision,
     Kind::ReadAfterWrite,
     Kind::SlowWatches,
+    Kind::WideWrites,
+    Kind::WideWatches,
+    Kind::WideWatches,
     Kind::LongWaits,
     Kind::LongWaits,
     Kind::LongWaits,
@@ -70,6 +77,8 @@ pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
         Kind::OldestRevision => oldest_revision::run(worker).boxed(),
         Kind::ReadAfterWrite => read_after_write::run(worker).boxed(),
         Kind::SlowWatches => slow_watches::run(worker).boxed(),
+        Kind::WideWrites => wide_revisions::write(worker).boxed(),
+        Kind::WideWatches => wide_revisions::watch(worker).boxed(),
         Kind::LongWaits => plain::patient_contender(worker).boxed(),
     }
 }

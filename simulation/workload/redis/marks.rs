@@ -10,6 +10,7 @@ pub(super) const REFUSED: &str = "Redis command was refused";
 pub(super) const UNANSWERED: &str = "Redis command got no reply";
 pub(super) const MESSAGE: &str = "Redis subscriber received a message";
 pub(super) const TALLIED: &str = "Redis pipeline of scripts over several keys was answered";
+pub(super) const FAILED: &str = "Redis script failed after a write";
 
 pub const ALL: &[&str] =
-    &[STRING_TAKEN, HASH_TAKEN, TIME_TAKEN, LAPSED, ABORTED, REFUSED, UNANSWERED, MESSAGE, TALLIED];
+    &[STRING_TAKEN, HASH_TAKEN, TIME_TAKEN, LAPSED, ABORTED, REFUSED, UNANSWERED, MESSAGE, TALLIED, FAILED];

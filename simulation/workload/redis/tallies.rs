@@ -9,16 +9,18 @@ use super::{
     wire::request,
 };
 use crate::{
-    history::redis::{Outcome, Reply, Tally},
+    history::redis::{COUNTERS, Outcome, Reply, Tally},
     workload::worker::Worker,
 };
 
-const COUNTERS: [&str; 3] = ["tally:a", "tally:b", "tally:c"];
+/// The error that some scripts raise after their first writes.
+const FAILURE: &str = "failed on purpose";
 const TALLY: &str = "
     redis.call('INCR', ARGV[2])
     local sum, previous = 0, redis.call('HGET', KEYS[1], 'last') or 'none'
     for place = 2, #KEYS do sum = sum + (redis.call('GET', KEYS[place]) or 0) end
     redis.call('HSET', KEYS[1], 'last', ARGV[1])
+    if ARGV[3] ~= '' then error(ARGV[3]) end
     return {redis.call('HINCRBY', KEYS[1], 'total', 1), sum, previous}";
 
 pub(in crate::workload) async fn tallier(worker: Worker) {
@@ -36,15 +38,21 @@ async fn pipeline(client: &mut Client) -> Option<()> {
     let (mut requests, mut sent, [a, b, c]) = (String::new(), Vec::new(), COUNTERS);
     for _ in 0..=client.worker.below(3) {
         let (id, counter, start) = (client.worker.value(), COUNTERS[client.worker.below(3)], recorder.now());
-        requests += &request(&["EVAL", TALLY, "4", client.key(), a, b, c, &id, counter]);
+        let fails = client.worker.chance(0.15);
+        requests +=
+            &request(&["EVAL", TALLY, "4", client.key(), a, b, c, &id, counter, if fails { FAILURE } else { "" }]);
         let tally = Tally { client: client.worker.me(), id, start, end: start, outcome: Outcome::Unknown };
-        sent.push(recorder.push(|history| &mut history.redis.tallies, tally));
+        sent.push((recorder.push(|history| &mut history.redis.tallies, tally), fails));
     }
-    for recorded in sent {
+    for (recorded, fails) in sent {
         // The first round sends all requests, and the others only read.
         let unsent = std::mem::take(&mut requests);
         let outcome = match timeout(client.worker.deadline(), socket.ask(&unsent)).await.ok()?? {
             Reply::Error(error) if REFUSALS.iter().any(|kind| error.starts_with(kind)) => Outcome::Refused(error),
+            Reply::Error(error) if fails && error.contains(FAILURE) => {
+                hit(marks::FAILED);
+                Outcome::Refused(error)
+            }
             reply => Outcome::Replied(reply),
         };
         recorded.update(|tally, now| (tally.end, tally.outcome) = (now, outcome));

@@ -246,7 +246,7 @@ impl Client<'_> {
             hit(marks::UNANSWERED);
         }
         self.session.former = worker.chance(0.5).then_some(self.socket.stream);
-        if worker.chance(0.04) {
+        if worker.chance(0.1) {
             worker.stop().sleep(worker.time(TIMEOUT_MS as f64, 2.0 * TIMEOUT_MS as f64)).await;
         }
     }

@@ -1,8 +1,7 @@
 //! Clients that speak ZooKeeper's wire protocol to the real servers.
 //!
 //! Some clients send pipelined reads, writes and watch requests for a few shared nodes. Other
-//! clients run the lock recipe. All clients move their sessions between servers. Sometimes a
-//! transaction through Ringfence's own API deletes the whole tree.
+//! clients run the lock recipe. All clients move their sessions between servers.
 
 mod client;
 mod liveness;

@@ -11,6 +11,9 @@ const PARENT: &str = "/app";
 const CHILDREN: usize = 3;
 
 pub(in crate::workload) async fn pipeliner(mut worker: Worker) {
+    // This must match the setting in `World::settings`.
+    let is_linearizable = worker.common.testbed.plan().seed.is_multiple_of(3);
+    worker.recorder().add(|history| history.zookeeper_reads_linearizably = is_linearizable);
     let mut session = Session::default();
     while !worker.stopped() {
         if let Some(mut client) = session.connect_anywhere(&mut worker).await {
