@@ -113,8 +113,9 @@ async fn the_only_voter_waits_for_its_disk_and_goes_on() {
     plan.disks.disk(1).hold_syncs(true);
     let proposing = tokio::spawn(put_at(nodes[0].node.clone(), "b"));
     until("its disk stalls", || nodes[0].node.status().disk_stalled).await;
-    // No other voter could take over.
-    assert!(nodes[0].node.leadership().is_me);
+    // No other voter could take over. If the stall began with the idle log's commit mark, the node
+    // learns that only from the entry that waits.
+    until("it leads during the stall", || nodes[0].node.leadership().is_me).await;
     assert_eq!(value(&nodes[0], "b"), None);
     plan.disks.disk(1).hold_syncs(false);
     let proposed = tokio::time::timeout(PATIENCE, proposing).await.expect("the proposal never ends");

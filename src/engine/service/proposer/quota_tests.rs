@@ -153,6 +153,8 @@ async fn forwarded_requests_each_get_their_own_state_full_refusal() {
 #[tokio::test]
 async fn unlocks_have_a_bounded_reserve_above_a_lowered_bound() {
     let (cluster, _) = full().await;
+    let raise = Command::RaiseLevel { level: ringfence_core::levels::LEVEL_NEWEST };
+    cluster.fake.apply(&Entry { requests: vec![raise.into()], ..Entry::default() });
     let quota = Quota::new(cluster.fake.replica.clone(), StateBound::new(1, Some(BOUND / 2), 0));
     let unlock = |note: &usize| {
         let (compare, then) = (vec![upkeep::mark("0".into())], vec![op(&format!("note{note}"), VALUE_BYTES)]);

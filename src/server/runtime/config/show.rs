@@ -22,23 +22,7 @@ impl Settings {
             ("peer_listen", quoted(&self.node.peer_listen.to_string())),
             ("peer_address", quoted(&self.node.peer_address)),
         ];
-        for (keys, files) in [
-            (["client_tls_cert", "client_tls_key", "client_tls_ca"], &self.client_tls),
-            (["peer_tls_cert", "peer_tls_key", "peer_tls_ca"], &self.node.peer_tls),
-        ] {
-            let Some(files) = files else { continue };
-            let paths = [Some(&files.cert), Some(&files.key), files.ca.as_ref()];
-            let given = keys.into_iter().zip(paths).filter_map(|(key, path)| Some((key, path?)));
-            lines.extend(given.map(|(key, path)| (key, quoted(&path.display().to_string()))));
-        }
-        if let Some(jwt) = &self.jwt {
-            lines.extend([
-                ("jwt_keys", quoted(&jwt.keys.display().to_string())),
-                ("jwt_issuer", quoted(&jwt.issuer)),
-                ("jwt_audience", quoted(&jwt.audience)),
-                ("jwt_algorithms", quoted(&jwt.algorithms.join(","))),
-            ]);
-        }
+        lines.extend(self.security());
         lines.extend(self.metrics_listen.map(|listen| ("metrics_listen", quoted(&listen.to_string()))));
         for (key, list) in [("http_names", &self.http_names), ("http_origins", &self.http_origins)] {
             if !list.is_empty() {
@@ -104,9 +88,29 @@ impl Settings {
         }
         text
     }
-}
 
-impl Settings {
+    fn security(&self) -> Vec<(&'static str, String)> {
+        let mut lines = Vec::new();
+        for (keys, files) in [
+            (["client_tls_cert", "client_tls_key", "client_tls_ca"], &self.client_tls),
+            (["peer_tls_cert", "peer_tls_key", "peer_tls_ca"], &self.node.peer_tls),
+        ] {
+            let Some(files) = files else { continue };
+            let paths = [Some(&files.cert), Some(&files.key), files.ca.as_ref()];
+            let given = keys.into_iter().zip(paths).filter_map(|(key, path)| Some((key, path?)));
+            lines.extend(given.map(|(key, path)| (key, quoted(&path.display().to_string()))));
+        }
+        if let Some(jwt) = &self.jwt {
+            lines.extend([
+                ("jwt_keys", quoted(&jwt.keys.display().to_string())),
+                ("jwt_issuer", quoted(&jwt.issuer)),
+                ("jwt_audience", quoted(&jwt.audience)),
+                ("jwt_algorithms", quoted(&jwt.algorithms.join(","))),
+            ]);
+        }
+        lines
+    }
+
     fn found_without(&self) -> Option<String> {
         let ids: Vec<String> = self.node.found_without.iter().map(u64::to_string).collect();
         (!ids.is_empty()).then(|| quoted(&ids.join(",")))
