@@ -27,7 +27,7 @@ struct Session {
 pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
     let mut sessions: BTreeMap<u64, Session> = BTreeMap::new();
     let mut renewed: BTreeMap<u64, Vec<Time>> = BTreeMap::new();
-    let mut before = None;
+    let (mut before, mut clock_before) = (None, None);
     for (&index, entry) in &facts.history.entries {
         let at = facts.shown_at(index);
         // Skip the check if the log has a gap, or an entry lacks the state's clock.
@@ -44,7 +44,9 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         if entry.expired.len() == EXPIRIES_MAX && sessions.iter().any(|session| due(&session)) {
             hit(marks::EXPIRIES_LEFT);
         }
-        let late = sessions.iter().find(due).filter(|_| entry.expired.len() < EXPIRIES_MAX);
+        // Raft's own entries, such as a change of members, don't reach the state.
+        let is_rafts = clock_before.replace(clock_ms) == Some(clock_ms) && entry.stamp_ms == 0;
+        let late = sessions.iter().find(due).filter(|_| !is_rafts && entry.expired.len() < EXPIRIES_MAX);
         if let Some((session, Session { deadline_ms, .. })) = late {
             let what = format!("session {session} is there after entry {index} at {clock_ms} ms of the state's clock");
             findings.broken(at, format!("{what}, and its deadline was {deadline_ms} ms"));

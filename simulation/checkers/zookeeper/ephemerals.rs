@@ -3,12 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringfence_core::{Op, Span, Txn};
 use ringfence_probes::hit;
 
 use super::{calls, tree::owners};
 use crate::{
     checkers::{Findings, facts::Facts, marks},
-    history::zookeeper::{Answer, Change, Request},
+    history::{
+        Action, Ended, History, Time,
+        zookeeper::{Answer, Change, Request},
+    },
 };
 
 pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
@@ -35,9 +39,25 @@ pub(crate) fn check(facts: &Facts<'_>, findings: &mut Findings) {
             let entry = &history.entries[index];
             if entry.expired.contains(session) || entry.closed.contains(session) {
                 hit(marks::ZK_EPHEMERAL);
-            } else if !deleted.contains(path) {
+            } else if !deleted.contains(path) && !is_deleted_as_key(history, &version.key, facts.shown_at(*index)) {
                 findings.broken(facts.shown_at(*index), format!("{path} is gone, but its session {session} lives"));
             }
         }
     }
+}
+
+/// Whether a native transaction may have deleted the node's key at this time.
+fn is_deleted_as_key(history: &History, key: &str, at: Time) -> bool {
+    let mut open =
+        history.calls.iter().filter(|call| call.start <= at && (at <= call.end || call.ended == Ended::Unknown));
+    open.any(|call| matches!(&call.action, Action::Txn { txn } if deletes(txn, key)))
+}
+
+fn deletes(txn: &Txn, key: &str) -> bool {
+    txn.then.iter().chain(&txn.otherwise).any(|op| match op {
+        // The workload's other ranges end below the nodes.
+        Op::Delete(delete) => matches!(&delete.span, Span::From(start) if &start[..] <= key.as_bytes()),
+        Op::Txn(inner) => deletes(inner, key),
+        _ => false,
+    })
 }
