@@ -49,8 +49,10 @@ use crate::{failure::is_full, snapshots::files::sync_parent};
 
 /// The segment size of a new database. Larger segments let one sync cover a larger batch (rule 5),
 /// but sled keeps up to two segments in memory. An existing database keeps the segment size that it
-/// was created with, which was 512 KiB in older releases.
-const SEGMENT_BYTES: usize = 2 << 20;
+/// was created with, which was 512 KiB or 2 MiB in older releases.
+const SEGMENT_BYTES: usize = 4 << 20;
+/// A member copies its log only when space is short, and smaller segments keep the file smaller.
+const COPY_SEGMENT_BYTES: usize = 2 << 20;
 /// The maximum size of a value in sled. Larger records are cut into chunks (rule 3).
 pub const CHUNK_BYTES: usize = 4 << 10;
 /// The minimum number of chunks that one step of a purge removes. A purge proceeds in small steps,
@@ -189,7 +191,7 @@ impl Database {
     /// # Errors
     /// If the disk can't be read.
     pub fn copy_fits(&self, first: u64, bytes_max: u64) -> io::Result<bool> {
-        let mut bytes = 2 * SEGMENT_BYTES as u64;
+        let mut bytes = 2 * COPY_SEGMENT_BYTES as u64;
         for chunk in self.chunks(first..u64::MAX) {
             // sled writes each chunk about four times, with its key and a header.
             bytes += 4 * (chunk?.1.len() as u64 + 64);
@@ -207,6 +209,7 @@ impl Database {
     /// Any I/O error from the disk.
     pub fn copy_to(&self, path: &Path, first: u64) -> io::Result<()> {
         fs::create_dir(path)?;
+        config(path, COPY_SEGMENT_BYTES).open()?.flush()?;
         let mut copy = Self::open(path)?;
         copy.number = self.number;
         for mark in &self.marks {

@@ -92,7 +92,7 @@ fn an_incomplete_last_record_is_dropped_at_the_start() {
 
 #[test]
 fn a_database_keeps_the_segment_size_of_a_former_version() {
-    for segment_bytes in [512 << 10, 8 << 20] {
+    for segment_bytes in [512 << 10, 2 << 20, 8 << 20] {
         let directory = tempfile::tempdir().unwrap();
         create(&directory.path().join("log"), segment_bytes).unwrap();
         append(&mut open(directory.path()), 1, 100_000);
@@ -100,6 +100,15 @@ fn a_database_keeps_the_segment_size_of_a_former_version() {
         assert_eq!(database.db.context.segment_size, segment_bytes);
         assert_eq!(database.read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100_000))]);
     }
+}
+
+#[test]
+fn a_batch_of_four_large_values_takes_one_sync() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    let synced_to = database.synced_to;
+    (0..4).for_each(|index| append(&mut database, index, 64 << 10));
+    assert_eq!(database.synced_to, synced_to, "the batch was synced before its end");
 }
 
 #[test]
