@@ -29,17 +29,6 @@ const ROOT: &str = "root";
 /// The lifetime of a token from a password login. Most clients log in again when the token expires.
 const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3600);
 
-/// etcd's `Auth` service.
-pub struct Auth {
-    frontend: Frontend,
-}
-
-impl Auth {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 /// Converts a failed login to a status.
 ///
 /// etcd's Go client logs in again for each stream, and retries a login that fails with
@@ -155,12 +144,12 @@ fn permission(rule: &Rule) -> Option<Permission> {
 }
 
 #[tonic::async_trait]
-impl auth_server::Auth for Auth {
+impl auth_server::Auth for Frontend {
     async fn auth_enable(
         &self,
         request: Request<pb::AuthEnableRequest>,
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let root = user(&read_access(&service).await?.0, ROOT).map_err(|_| errors::ROOT_USER_MISSING)?;
         if !root.roles.iter().any(|role| role == ROOT) {
             return Err(errors::ROOT_ROLE_MISSING.into());
@@ -173,7 +162,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthDisableRequest>,
     ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let header = change(&service, |_| Ok(AccessChange::Enforce(false))).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
@@ -182,7 +171,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         service.taking_part().await.map_err(status)?;
         let revision = service.look(&Access).map_or(0, |(access, _)| access.revision);
         // etcd's auth revision starts at 1.
@@ -195,7 +184,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthenticateRequest>,
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         if !service.enforces_rules().await.map_err(login_status)? {
             return Err(errors::AUTH_OFF.into());
         }
@@ -208,7 +197,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserAddRequest>,
     ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthUserAddRequest { name, password, options, .. } = request.into_inner();
         if name.is_empty() {
             return Err(errors::USER_EMPTY.into());
@@ -230,7 +219,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGetRequest>,
     ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        let (service, name) = (self.frontend.service(&request)?, request.into_inner().name);
+        let (service, name) = (self.service(&request)?, request.into_inner().name);
         let (access, header) = read_own_access(&service, |standing| standing.principal == name).await?;
         Ok(Response::new(pb::AuthUserGetResponse { header, roles: user(&access, &name)?.roles }))
     }
@@ -239,7 +228,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserListRequest>,
     ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        let (access, header) = read_access(&self.frontend.service(&request)?).await?;
+        let (access, header) = read_access(&self.service(&request)?).await?;
         let users = access.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(pb::AuthUserListResponse { header, users }))
     }
@@ -248,7 +237,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserDeleteRequest>,
     ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let name = request.into_inner().name;
         let header = change(&service, |access| {
             spare_root(access, &name)?;
@@ -261,7 +250,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
     ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
         let password = service.password_record(password).await.map_err(status)?;
         let header = change(&service, |access| {
@@ -274,7 +263,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
     ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthUserGrantRoleRequest { user: name, role: granted } = request.into_inner();
         // In etcd the root role always exists, so create it on demand.
         if granted == ROOT && role(&read_access(&service).await?.0, ROOT).is_err() {
@@ -296,7 +285,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
     ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthUserRevokeRoleRequest { name, role: revoked } = request.into_inner();
         let header = change(&service, |access| {
             let mut user = user(access, &name)?;
@@ -314,7 +303,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleAddRequest>,
     ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let name = request.into_inner().name;
         if name.is_empty() {
             return Err(errors::ROLE_EMPTY.into());
@@ -330,7 +319,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleGetRequest>,
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        let (service, name) = (self.frontend.service(&request)?, request.into_inner().role);
+        let (service, name) = (self.service(&request)?, request.into_inner().role);
         let (access, header) = read_own_access(&service, |standing| standing.roles.contains(&name)).await?;
         let mut perm: Vec<Permission> = role(&access, &name)?.rules.iter().filter_map(permission).collect();
         perm.sort_by(|one, other| (&one.key, &one.range_end).cmp(&(&other.key, &other.range_end)));
@@ -347,7 +336,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleListRequest>,
     ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        let (access, header) = read_access(&self.frontend.service(&request)?).await?;
+        let (access, header) = read_access(&self.service(&request)?).await?;
         let roles = access.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(pb::AuthRoleListResponse { header, roles }))
     }
@@ -356,7 +345,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleDeleteRequest>,
     ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let name = request.into_inner().role;
         let header = change(&service, |access| {
             spare_root(access, &name)?;
@@ -369,7 +358,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
     ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthRoleGrantPermissionRequest { name, perm } = request.into_inner();
         let granted = rule(perm.ok_or(errors::PERMISSION_NOT_GIVEN)?)?;
         let header = change(&service, |access| {
@@ -386,7 +375,7 @@ impl auth_server::Auth for Auth {
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
     ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::AuthRoleRevokePermissionRequest { role: name, key, range_end } = request.into_inner();
         let revoked = |rule: &Rule| {
             permission(rule).is_some_and(|permission| (&permission.key, &permission.range_end) == (&key, &range_end))

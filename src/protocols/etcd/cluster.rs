@@ -11,38 +11,18 @@ use crate::{
     proto::etcdserverpb::{self as pb, cluster_server},
 };
 
-/// etcd's `Cluster` service.
-pub struct Cluster {
-    frontend: Frontend,
-}
-
-impl Cluster {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-
-    fn members(&self) -> Vec<pb::Member> {
-        self.frontend.members.all().into_iter().map(|member| self.member(member)).collect()
-    }
-
-    /// Converts a member to etcd's form. Clients that sync their endpoints will dial the URLs in
-    /// it.
-    fn member(&self, member: Member) -> pb::Member {
-        let Identity { client_tls, peer_tls, .. } = *self.frontend.identity;
-        let url = |tls, address| vec![format!("{}://{address}", if tls { "https" } else { "http" })];
-        pb::Member {
-            id: member.id,
-            name: format!("node-{}", member.id),
-            peer_ur_ls: url(peer_tls, member.peer_address),
-            client_ur_ls: url(client_tls, member.client_address),
-            is_learner: !member.voter,
-        }
-    }
-
-    async fn change(&self, service: &Service, change: Admin) -> Result<Vec<pb::Member>, Status> {
-        administer(&self.frontend, service, change).await?;
-        Ok(self.members())
-    }
+/// Lists the members in etcd's form. Clients that sync their endpoints will dial these URLs.
+fn members(frontend: &Frontend) -> Vec<pb::Member> {
+    let Identity { client_tls, peer_tls, .. } = *frontend.identity;
+    let url = |tls: bool, address: String| vec![format!("{}://{address}", if tls { "https" } else { "http" })];
+    let convert = |member: Member| pb::Member {
+        id: member.id,
+        name: format!("node-{}", member.id),
+        peer_ur_ls: url(peer_tls, member.peer_address),
+        client_ur_ls: url(client_tls, member.client_address),
+        is_learner: !member.voter,
+    };
+    frontend.members.all().into_iter().map(convert).collect()
 }
 
 /// Asks the leader to change the membership or transfer leadership.
@@ -68,12 +48,12 @@ fn refused(error: AdminError) -> Status {
 }
 
 #[tonic::async_trait]
-impl cluster_server::Cluster for Cluster {
+impl cluster_server::Cluster for Frontend {
     async fn member_add(
         &self,
         request: Request<pb::MemberAddRequest>,
     ) -> Result<Response<pb::MemberAddResponse>, Status> {
-        self.frontend.service(&request)?;
+        self.service(&request)?;
         Err(unserved("the operator must choose a new member's id: add the member with `ringfence cluster add`"))
     }
 
@@ -81,9 +61,10 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = request.into_inner().id;
-        let mut members = self.change(&service, Admin::Remove { id, force: false }).await?;
+        administer(self, &service, Admin::Remove { id, force: false }).await?;
+        let mut members = members(self);
         // Drop the member from the list here, because a removed member may never learn of its
         // removal.
         members.retain(|member| member.id != id);
@@ -94,7 +75,7 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
-        self.frontend.service(&request)?;
+        self.service(&request)?;
         Err(unserved(
             "a member's addresses can't be updated: remove the member, and add it again with `ringfence cluster add`",
         ))
@@ -104,26 +85,26 @@ impl cluster_server::Cluster for Cluster {
         &self,
         request: Request<pb::MemberListRequest>,
     ) -> Result<Response<pb::MemberListResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         // Fail if this member isn't participating in the cluster. Its member list could be empty,
         // and a client that syncs its endpoints from that list would be left without endpoints.
         service.taking_part().await.map_err(status)?;
         if request.into_inner().linearizable {
             service.fresh(Freshness::Linearizable).await.map_err(status)?;
         }
-        Ok(Response::new(pb::MemberListResponse { header: header(service.header(0)), members: self.members() }))
+        Ok(Response::new(pb::MemberListResponse { header: header(service.header(0)), members: members(self) }))
     }
 
     async fn member_promote(
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = request.into_inner().id;
-        if self.frontend.members.all().iter().any(|member| member.id == id && member.voter) {
+        if self.members.all().iter().any(|member| member.id == id && member.voter) {
             return Err(errors::NOT_LEARNER.into());
         }
-        let members = self.change(&service, Admin::Promote { id, force: false }).await?;
-        Ok(Response::new(pb::MemberPromoteResponse { header: header(service.header(0)), members }))
+        administer(self, &service, Admin::Promote { id, force: false }).await?;
+        Ok(Response::new(pb::MemberPromoteResponse { header: header(service.header(0)), members: members(self) }))
     }
 }

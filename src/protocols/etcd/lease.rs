@@ -33,24 +33,13 @@ const GROUPS_MAX: usize = 64;
 /// The page size for listing all leases.
 const PAGE: usize = 1000;
 
-/// etcd's `Lease` service.
-pub struct Lease {
-    frontend: Frontend,
-}
-
-impl Lease {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 #[tonic::async_trait]
-impl lease_server::Lease for Lease {
+impl lease_server::Lease for Frontend {
     async fn lease_grant(
         &self,
         request: Request<pb::LeaseGrantRequest>,
     ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
         if ttl > TTL_SECONDS_MAX {
             return Err(errors::TTL_TOO_LARGE.into());
@@ -74,7 +63,7 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseRevokeRequest>,
     ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = known(request.into_inner().id).ok_or(errors::LEASE_NOT_FOUND)?;
         service.write(Command::CloseSession { id }, None).await.map_err(status)?;
         Ok(Response::new(pb::LeaseRevokeResponse { header: header(service.header(0)) }))
@@ -86,7 +75,7 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let (service, end) = (self.frontend.service(&request)?, self.frontend.ends(&request));
+        let (service, end) = (self.service(&request)?, self.ends(&request));
         let renewals = request.into_inner().ready_chunks(GROUP_MAX);
         let renewals = renewals.map(move |asked| renew(service.clone(), asked));
         Ok(Response::new(until(renewals.buffered(GROUPS_MAX).flat_map(stream::iter).boxed(), end)))
@@ -96,7 +85,7 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let found = match known(id) {
             // Listing a lease's keys needs read permission on all of those keys.
@@ -133,7 +122,7 @@ impl lease_server::Lease for Lease {
         &self,
         request: Request<pb::LeaseLeasesRequest>,
     ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let (mut leases, mut freshness, mut after) = (Vec::new(), Freshness::Linearizable, 0);
         loop {
             let (page, head) = service.read(&SessionIds { after, limit: PAGE }, freshness).await.map_err(status)?;

@@ -7,9 +7,9 @@
 //! fencing token.
 //!
 //! [`Frontend`] provides the [`Service`](ringfence_service::Service) for each request, and the
-//! header for each response. Each of etcd's services has its own module. [`errors`] has etcd's
-//! status codes and messages, which clients match on. [`transport`] connects the services to the
-//! port.
+//! header for each response. It implements etcd's services, each in its own module; only
+//! `Maintenance` has further state. [`errors`] has etcd's status codes and messages, which clients
+//! match on. [`transport`] connects the services to the port.
 
 #[cfg(not(madsim))]
 mod auth;

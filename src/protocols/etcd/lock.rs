@@ -14,21 +14,10 @@ use crate::{
     queue::{claim, status},
 };
 
-/// etcd's `Lock` service.
-pub struct Lock {
-    frontend: Frontend,
-}
-
-impl Lock {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 #[tonic::async_trait]
-impl lock_server::Lock for Lock {
+impl lock_server::Lock for Frontend {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::LockRequest { name, lease } = request.into_inner();
         let owner = claim(&service, name, lease, Default::default()).await?;
         Ok(Response::new(pb::LockResponse { header: header(service.header(owner.token)), key: owner.key }))
@@ -36,7 +25,7 @@ impl lock_server::Lock for Lock {
 
     /// Deletes the given key, without checking that it belongs to a lock.
     async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();
         if key.is_empty() {
             return Err(Status::unknown(Status::from(EMPTY_KEY).message()));

@@ -22,21 +22,10 @@ use crate::{
     queue::{claim, status},
 };
 
-/// etcd's `Election` service.
-pub struct Election {
-    frontend: Frontend,
-}
-
-impl Election {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 #[tonic::async_trait]
-impl election_server::Election for Election {
+impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
         // A candidate that campaigns again already has a claim. If the value has changed, update
         // the claim's value now, even if the candidate still waits.
@@ -61,7 +50,7 @@ impl election_server::Election for Election {
     }
 
     async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let leader = leader.ok_or_else(no_leader_key)?;
         let (token, session) = (leader.rev.cast_unsigned(), SessionId(leader.lease.cast_unsigned()));
@@ -72,7 +61,7 @@ impl election_server::Election for Election {
     }
 
     async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let (leader, at) = leader(&service, &request.into_inner().name).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
         Ok(Response::new(pb::LeaderResponse { header: header(at), kv: Some(key_value(leader)) }))
@@ -81,13 +70,13 @@ impl election_server::Election for Election {
     type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
-        let service = self.frontend.service(&request)?;
-        let ends = self.frontend.ends(&request);
+        let service = self.service(&request)?;
+        let ends = self.ends(&request);
         Ok(Response::new(until(Observer::new(service, request.into_inner().name).into_stream(), ends)))
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
         let delete = Delete { release_claims: true, ..Delete::new(Span::Key(leader.key.clone())) };
         // Resigning succeeds even if the caller is no longer the leader.

@@ -42,17 +42,6 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// takes about a millisecond.
 const KEYS_MANY: usize = 10_000;
 
-/// etcd's `KV` service.
-pub struct Kv {
-    frontend: Frontend,
-}
-
-impl Kv {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 /// Maps etcd's `serializable` flag to a freshness: the local state, or a linearizable read.
 pub(crate) fn freshness(serializable: bool) -> Freshness {
     if serializable { Freshness::AtLeast(0) } else { Freshness::Linearizable }
@@ -72,25 +61,22 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<R
     Ok(response)
 }
 
+/// Serves `Range` like the gRPC trait's method, but encodes a large response without blocking other
+/// tasks. The table of unary calls uses this function.
 #[cfg(not(madsim))]
-impl Kv {
-    /// Serves `Range` like the gRPC trait's method of the same name, but encodes a large response
-    /// without blocking other tasks. The table of unary calls uses this method, because an inherent
-    /// method shadows a trait method.
-    pub async fn range(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<LargeMessage<pb::RangeResponse>>, Status> {
-        let response = kv_server::Kv::range(self, request).await?;
-        let is_counted = response.extensions().get::<AnswerPermit>().is_some();
-        Ok(response.map(|message| LargeMessage::new(message, is_counted)))
-    }
+pub async fn range(
+    frontend: Frontend,
+    request: Request<pb::RangeRequest>,
+) -> Result<Response<LargeMessage<pb::RangeResponse>>, Status> {
+    let response = kv_server::Kv::range(&frontend, request).await?;
+    let is_counted = response.extensions().get::<AnswerPermit>().is_some();
+    Ok(response.map(|message| LargeMessage::new(message, is_counted)))
 }
 
 #[tonic::async_trait]
-impl kv_server::Kv for Kv {
+impl kv_server::Kv for Frontend {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
         read(&service, requests::range(request)?, freshness).await
@@ -102,7 +88,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
         let range = requests::range(request)?;
@@ -119,7 +105,7 @@ impl kv_server::Kv for Kv {
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = once::request_id(&request, request.get_ref().lease)?;
         let put = requests::put(request.into_inner(), &[])?;
         let Written { prev, revision, .. } = service.write(put, id).await.map_err(status)?;
@@ -130,7 +116,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::DeleteRangeRequest>,
     ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let delete = requests::delete(request.into_inner())?;
         let Deleted { deleted, prev, revision } = service.write(delete, id).await.map_err(status)?;
@@ -139,7 +125,7 @@ impl kv_server::Kv for Kv {
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let request = request.into_inner();
         let freshness = freshness(requests::is_serializable(&request));
@@ -158,7 +144,7 @@ impl kv_server::Kv for Kv {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let service = self.frontend.service(&request)?;
+        let service = self.service(&request)?;
         let revision = u64::try_from(request.into_inner().revision).unwrap_or_default();
         if revision == 0 {
             return Err(errors::COMPACTED.into());

@@ -22,11 +22,6 @@ use tonic::{body::Body, service::Routes};
 
 use crate::{
     Frontend,
-    cluster::Cluster,
-    election::Election,
-    kv::Kv,
-    lease::Lease,
-    lock::Lock,
     maintenance::Maintenance,
     proto::{
         etcdserverpb::{
@@ -36,10 +31,9 @@ use crate::{
         v3electionpb::election_server::ElectionServer,
         v3lockpb::lock_server::LockServer,
     },
-    watch::Watch,
 };
 #[cfg(not(madsim))]
-use crate::{auth::Auth, errors, proto::etcdserverpb::auth_server::AuthServer};
+use crate::{errors, proto::etcdserverpb::auth_server::AuthServer};
 
 /// The prefixes of this protocol's gRPC paths.
 #[cfg(not(madsim))]
@@ -83,26 +77,17 @@ pub fn calls(
 pub fn add(routes: Routes, frontend: &Frontend) -> Routes {
     // The simulation has no passwords, so it leaves out the `Auth` service.
     #[cfg(not(madsim))]
-    let routes =
-        routes.add_service(AuthServer::new(Auth::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX));
+    let routes = routes.add_service(AuthServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX));
     routes
-        .add_service(served(KvServer::new(Kv::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
-        .add_service(served(
-            WatchServer::new(Watch::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        ))
-        .add_service(served(
-            LeaseServer::new(Lease::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        ))
-        .add_service(served(
-            ClusterServer::new(Cluster::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        ))
+        .add_service(served(KvServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(WatchServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(LeaseServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(ClusterServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
         .add_service(served(
             MaintenanceServer::new(Maintenance::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
         ))
-        .add_service(served(LockServer::new(Lock::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX)))
-        .add_service(served(
-            ElectionServer::new(Election::new(frontend.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),
-        ))
+        .add_service(served(LockServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(ElectionServer::new(frontend.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)))
 }
 
 /// Returns the service unchanged. The real transport already cancels a handler when its caller

@@ -3,11 +3,7 @@
 use ringfence_listen::http::unary::Unary;
 
 use crate::{
-    Frontend,
-    election::Election,
-    kv::Kv,
-    lease::Lease,
-    lock::Lock,
+    Frontend, kv,
     proto::{
         etcdserverpb::{kv_server::Kv as _, lease_server::Lease as _},
         v3electionpb::election_server::Election as _,
@@ -16,27 +12,20 @@ use crate::{
 };
 
 pub fn methods() -> Unary<Frontend> {
-    Unary::default()
-        .with("/etcdserverpb.KV/Range", |frontend, request| async { Kv::new(frontend).range(request).await })
-        .with("/etcdserverpb.KV/Put", |frontend, request| async { Kv::new(frontend).put(request).await })
-        .with("/etcdserverpb.KV/DeleteRange", |frontend, request| async {
-            Kv::new(frontend).delete_range(request).await
-        })
-        .with("/etcdserverpb.KV/Txn", |frontend, request| async { Kv::new(frontend).txn(request).await })
-        .with("/etcdserverpb.Lease/LeaseGrant", |frontend, request| async {
-            Lease::new(frontend).lease_grant(request).await
-        })
-        .with("/etcdserverpb.Lease/LeaseRevoke", |frontend, request| async {
-            Lease::new(frontend).lease_revoke(request).await
-        })
-        .with("/v3lockpb.Lock/Lock", |frontend, request| async { Lock::new(frontend).lock(request).await })
-        .with("/v3lockpb.Lock/Unlock", |frontend, request| async { Lock::new(frontend).unlock(request).await })
-        .with("/v3electionpb.Election/Campaign", |frontend, request| async {
-            Election::new(frontend).campaign(request).await
-        })
-        .with("/v3electionpb.Election/Resign", |frontend, request| async {
-            Election::new(frontend).resign(request).await
-        })
+    Unary::<Frontend>::default()
+        .with("/etcdserverpb.KV/Range", kv::range)
+        .with("/etcdserverpb.KV/Put", |frontend, request| async move { frontend.put(request).await })
+        .with("/etcdserverpb.KV/DeleteRange", |frontend, request| async move { frontend.delete_range(request).await })
+        .with("/etcdserverpb.KV/Txn", |frontend, request| async move { frontend.txn(request).await })
+        .with("/etcdserverpb.Lease/LeaseGrant", |frontend, request| async move { frontend.lease_grant(request).await })
+        .with(
+            "/etcdserverpb.Lease/LeaseRevoke",
+            |frontend, request| async move { frontend.lease_revoke(request).await },
+        )
+        .with("/v3lockpb.Lock/Lock", |frontend, request| async move { frontend.lock(request).await })
+        .with("/v3lockpb.Lock/Unlock", |frontend, request| async move { frontend.unlock(request).await })
+        .with("/v3electionpb.Election/Campaign", |frontend, request| async move { frontend.campaign(request).await })
+        .with("/v3electionpb.Election/Resign", |frontend, request| async move { frontend.resign(request).await })
 }
 
 #[cfg(test)]

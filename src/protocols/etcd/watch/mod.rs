@@ -23,26 +23,15 @@ use crate::{
     proto::etcdserverpb::{self as pb, watch_server},
 };
 
-/// etcd's `Watch` service.
-pub struct Watch {
-    frontend: Frontend,
-}
-
-impl Watch {
-    pub fn new(frontend: Frontend) -> Self {
-        Self { frontend }
-    }
-}
-
 type Responses = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
 #[tonic::async_trait]
-impl watch_server::Watch for Watch {
+impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Responses>, Status> {
-        let service = self.frontend.service(&request)?;
-        let (ends, leaving) = (self.frontend.ends(&request), service.leaving());
+        let service = self.service(&request)?;
+        let (ends, leaving) = (self.ends(&request), service.leaving());
         // The Go client cancels the application's watches only if the error message is "no leader".
         // After any other message it silently reopens the watches on another member.
         let lost = if needs_leader(&request) { NO_LEADER.into() } else { own(Code::Unavailable, "unhealthy cluster") };
