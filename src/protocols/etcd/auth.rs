@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::{
     Frontend,
-    errors::{self, EtcdError, own, status},
+    errors::{self, EtcdError, Reply, own, status},
     frontend::header,
     kv::{as_prefix, span},
     proto::{
@@ -145,10 +145,7 @@ fn permission(rule: &Rule) -> Option<Permission> {
 
 #[tonic::async_trait]
 impl auth_server::Auth for Frontend {
-    async fn auth_enable(
-        &self,
-        request: Request<pb::AuthEnableRequest>,
-    ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+    async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Reply<pb::AuthEnableResponse> {
         let service = self.service(&request)?;
         let root = user(&read_access(&service).await?.0, ROOT).map_err(|_| errors::ROOT_USER_MISSING)?;
         if !root.roles.iter().any(|role| role == ROOT) {
@@ -158,19 +155,13 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthEnableResponse { header: header(service.header(0)) }))
     }
 
-    async fn auth_disable(
-        &self,
-        request: Request<pb::AuthDisableRequest>,
-    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+    async fn auth_disable(&self, request: Request<pb::AuthDisableRequest>) -> Reply<pb::AuthDisableResponse> {
         let service = self.service(&request)?;
         let header = change(&service, |_| Ok(AccessChange::Enforce(false))).await?;
         Ok(Response::new(pb::AuthDisableResponse { header }))
     }
 
-    async fn auth_status(
-        &self,
-        request: Request<pb::AuthStatusRequest>,
-    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+    async fn auth_status(&self, request: Request<pb::AuthStatusRequest>) -> Reply<pb::AuthStatusResponse> {
         let service = self.service(&request)?;
         service.taking_part().await.map_err(status)?;
         let revision = service.look(&Access).map_or(0, |(access, _)| access.revision);
@@ -180,10 +171,7 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthStatusResponse { header, enabled: is_enforced(&service)?, auth_revision: revision }))
     }
 
-    async fn authenticate(
-        &self,
-        request: Request<pb::AuthenticateRequest>,
-    ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+    async fn authenticate(&self, request: Request<pb::AuthenticateRequest>) -> Reply<pb::AuthenticateResponse> {
         let service = self.service(&request)?;
         if !service.enforces_rules().await.map_err(login_status)? {
             return Err(errors::AUTH_OFF.into());
@@ -193,10 +181,7 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthenticateResponse { header: header(service.header(0)), token }))
     }
 
-    async fn user_add(
-        &self,
-        request: Request<pb::AuthUserAddRequest>,
-    ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+    async fn user_add(&self, request: Request<pb::AuthUserAddRequest>) -> Reply<pb::AuthUserAddResponse> {
         let service = self.service(&request)?;
         let pb::AuthUserAddRequest { name, password, options, .. } = request.into_inner();
         if name.is_empty() {
@@ -215,28 +200,19 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthUserAddResponse { header: header.await? }))
     }
 
-    async fn user_get(
-        &self,
-        request: Request<pb::AuthUserGetRequest>,
-    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+    async fn user_get(&self, request: Request<pb::AuthUserGetRequest>) -> Reply<pb::AuthUserGetResponse> {
         let (service, name) = (self.service(&request)?, request.into_inner().name);
         let (access, header) = read_own_access(&service, |standing| standing.principal == name).await?;
         Ok(Response::new(pb::AuthUserGetResponse { header, roles: user(&access, &name)?.roles }))
     }
 
-    async fn user_list(
-        &self,
-        request: Request<pb::AuthUserListRequest>,
-    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+    async fn user_list(&self, request: Request<pb::AuthUserListRequest>) -> Reply<pb::AuthUserListResponse> {
         let (access, header) = read_access(&self.service(&request)?).await?;
         let users = access.users.iter().map(|user| user.name.clone()).collect();
         Ok(Response::new(pb::AuthUserListResponse { header, users }))
     }
 
-    async fn user_delete(
-        &self,
-        request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+    async fn user_delete(&self, request: Request<pb::AuthUserDeleteRequest>) -> Reply<pb::AuthUserDeleteResponse> {
         let service = self.service(&request)?;
         let name = request.into_inner().name;
         let header = change(&service, |access| {
@@ -249,7 +225,7 @@ impl auth_server::Auth for Frontend {
     async fn user_change_password(
         &self,
         request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+    ) -> Reply<pb::AuthUserChangePasswordResponse> {
         let service = self.service(&request)?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
         let password = service.password_record(password).await.map_err(status)?;
@@ -262,7 +238,7 @@ impl auth_server::Auth for Frontend {
     async fn user_grant_role(
         &self,
         request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+    ) -> Reply<pb::AuthUserGrantRoleResponse> {
         let service = self.service(&request)?;
         let pb::AuthUserGrantRoleRequest { user: name, role: granted } = request.into_inner();
         // In etcd the root role always exists, so create it on demand.
@@ -284,7 +260,7 @@ impl auth_server::Auth for Frontend {
     async fn user_revoke_role(
         &self,
         request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+    ) -> Reply<pb::AuthUserRevokeRoleResponse> {
         let service = self.service(&request)?;
         let pb::AuthUserRevokeRoleRequest { name, role: revoked } = request.into_inner();
         let header = change(&service, |access| {
@@ -299,10 +275,7 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthUserRevokeRoleResponse { header: header.await? }))
     }
 
-    async fn role_add(
-        &self,
-        request: Request<pb::AuthRoleAddRequest>,
-    ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+    async fn role_add(&self, request: Request<pb::AuthRoleAddRequest>) -> Reply<pb::AuthRoleAddResponse> {
         let service = self.service(&request)?;
         let name = request.into_inner().name;
         if name.is_empty() {
@@ -315,10 +288,7 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthRoleAddResponse { header: header.await? }))
     }
 
-    async fn role_get(
-        &self,
-        request: Request<pb::AuthRoleGetRequest>,
-    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+    async fn role_get(&self, request: Request<pb::AuthRoleGetRequest>) -> Reply<pb::AuthRoleGetResponse> {
         let (service, name) = (self.service(&request)?, request.into_inner().role);
         let (access, header) = read_own_access(&service, |standing| standing.roles.contains(&name)).await?;
         let mut perm: Vec<Permission> = role(&access, &name)?.rules.iter().filter_map(permission).collect();
@@ -332,19 +302,13 @@ impl auth_server::Auth for Frontend {
         Ok(Response::new(pb::AuthRoleGetResponse { header, perm }))
     }
 
-    async fn role_list(
-        &self,
-        request: Request<pb::AuthRoleListRequest>,
-    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+    async fn role_list(&self, request: Request<pb::AuthRoleListRequest>) -> Reply<pb::AuthRoleListResponse> {
         let (access, header) = read_access(&self.service(&request)?).await?;
         let roles = access.roles.iter().map(|role| role.name.clone()).collect();
         Ok(Response::new(pb::AuthRoleListResponse { header, roles }))
     }
 
-    async fn role_delete(
-        &self,
-        request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+    async fn role_delete(&self, request: Request<pb::AuthRoleDeleteRequest>) -> Reply<pb::AuthRoleDeleteResponse> {
         let service = self.service(&request)?;
         let name = request.into_inner().role;
         let header = change(&service, |access| {
@@ -357,7 +321,7 @@ impl auth_server::Auth for Frontend {
     async fn role_grant_permission(
         &self,
         request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+    ) -> Reply<pb::AuthRoleGrantPermissionResponse> {
         let service = self.service(&request)?;
         let pb::AuthRoleGrantPermissionRequest { name, perm } = request.into_inner();
         let granted = rule(perm.ok_or(errors::PERMISSION_NOT_GIVEN)?)?;
@@ -374,7 +338,7 @@ impl auth_server::Auth for Frontend {
     async fn role_revoke_permission(
         &self,
         request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+    ) -> Reply<pb::AuthRoleRevokePermissionResponse> {
         let service = self.service(&request)?;
         let pb::AuthRoleRevokePermissionRequest { role: name, key, range_end } = request.into_inner();
         let revoked = |rule: &Rule| {

@@ -6,7 +6,7 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::{
     Frontend, Identity,
-    errors::{self, own, status, unserved},
+    errors::{self, Reply, own, status, unserved},
     frontend::header,
     proto::etcdserverpb::{self as pb, cluster_server},
 };
@@ -49,18 +49,12 @@ fn refused(error: AdminError) -> Status {
 
 #[tonic::async_trait]
 impl cluster_server::Cluster for Frontend {
-    async fn member_add(
-        &self,
-        request: Request<pb::MemberAddRequest>,
-    ) -> Result<Response<pb::MemberAddResponse>, Status> {
+    async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Reply<pb::MemberAddResponse> {
         self.service(&request)?;
         Err(unserved("the operator must choose a new member's id: add the member with `ringfence cluster add`"))
     }
 
-    async fn member_remove(
-        &self,
-        request: Request<pb::MemberRemoveRequest>,
-    ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
+    async fn member_remove(&self, request: Request<pb::MemberRemoveRequest>) -> Reply<pb::MemberRemoveResponse> {
         let service = self.service(&request)?;
         let id = request.into_inner().id;
         administer(self, &service, Admin::Remove { id, force: false }).await?;
@@ -71,20 +65,14 @@ impl cluster_server::Cluster for Frontend {
         Ok(Response::new(pb::MemberRemoveResponse { header: header(service.header(0)), members }))
     }
 
-    async fn member_update(
-        &self,
-        request: Request<pb::MemberUpdateRequest>,
-    ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
+    async fn member_update(&self, request: Request<pb::MemberUpdateRequest>) -> Reply<pb::MemberUpdateResponse> {
         self.service(&request)?;
         Err(unserved(
             "a member's addresses can't be updated: remove the member, and add it again with `ringfence cluster add`",
         ))
     }
 
-    async fn member_list(
-        &self,
-        request: Request<pb::MemberListRequest>,
-    ) -> Result<Response<pb::MemberListResponse>, Status> {
+    async fn member_list(&self, request: Request<pb::MemberListRequest>) -> Reply<pb::MemberListResponse> {
         let service = self.service(&request)?;
         // Fail if this member isn't participating in the cluster. Its member list could be empty,
         // and a client that syncs its endpoints from that list would be left without endpoints.
@@ -95,10 +83,7 @@ impl cluster_server::Cluster for Frontend {
         Ok(Response::new(pb::MemberListResponse { header: header(service.header(0)), members: members(self) }))
     }
 
-    async fn member_promote(
-        &self,
-        request: Request<pb::MemberPromoteRequest>,
-    ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
+    async fn member_promote(&self, request: Request<pb::MemberPromoteRequest>) -> Reply<pb::MemberPromoteResponse> {
         let service = self.service(&request)?;
         let id = request.into_inner().id;
         if self.members.all().iter().any(|member| member.id == id && member.voter) {

@@ -8,6 +8,9 @@ use tonic::{Code, Status};
 /// The prefix of all of etcd's error messages.
 const PREFIX: &str = "etcdserver: ";
 
+/// The outcome of a gRPC call.
+pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
+
 /// The code and message of an error that etcd defines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdError(Code, &'static str);

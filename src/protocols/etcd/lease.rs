@@ -14,7 +14,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::{
     Frontend,
-    errors::{self, own, status},
+    errors::{self, Reply, own, status},
     frontend::{header, signed, until},
     proto::etcdserverpb::{self as pb, lease_server},
 };
@@ -35,10 +35,7 @@ const PAGE: usize = 1000;
 
 #[tonic::async_trait]
 impl lease_server::Lease for Frontend {
-    async fn lease_grant(
-        &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+    async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let service = self.service(&request)?;
         let pb::LeaseGrantRequest { ttl, id } = request.into_inner();
         if ttl > TTL_SECONDS_MAX {
@@ -59,10 +56,7 @@ impl lease_server::Lease for Frontend {
         Ok(Response::new(pb::LeaseGrantResponse { header, id: signed(id), ttl: seconds(ttl_ms), error: String::new() }))
     }
 
-    async fn lease_revoke(
-        &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+    async fn lease_revoke(&self, request: Request<pb::LeaseRevokeRequest>) -> Reply<pb::LeaseRevokeResponse> {
         let service = self.service(&request)?;
         let id = known(request.into_inner().id).ok_or(errors::LEASE_NOT_FOUND)?;
         service.write(Command::CloseSession { id }, None).await.map_err(status)?;
@@ -74,7 +68,7 @@ impl lease_server::Lease for Frontend {
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
+    ) -> Reply<Self::LeaseKeepAliveStream> {
         let (service, end) = (self.service(&request)?, self.ends(&request));
         let renewals = request.into_inner().ready_chunks(GROUP_MAX);
         let renewals = renewals.map(move |asked| renew(service.clone(), asked));
@@ -84,7 +78,7 @@ impl lease_server::Lease for Frontend {
     async fn lease_time_to_live(
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+    ) -> Reply<pb::LeaseTimeToLiveResponse> {
         let service = self.service(&request)?;
         let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
         let found = match known(id) {
@@ -118,10 +112,7 @@ impl lease_server::Lease for Frontend {
         Ok(Response::new(response))
     }
 
-    async fn lease_leases(
-        &self,
-        request: Request<pb::LeaseLeasesRequest>,
-    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+    async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Reply<pb::LeaseLeasesResponse> {
         let service = self.service(&request)?;
         let (mut leases, mut freshness, mut after) = (Vec::new(), Freshness::Linearizable, 0);
         loop {

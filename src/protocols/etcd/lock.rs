@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     Frontend,
-    errors::EMPTY_KEY,
+    errors::{EMPTY_KEY, Reply},
     frontend::header,
     proto::v3lockpb::{self as pb, lock_server},
     queue::{claim, status},
@@ -16,7 +16,7 @@ use crate::{
 
 #[tonic::async_trait]
 impl lock_server::Lock for Frontend {
-    async fn lock(&self, request: Request<pb::LockRequest>) -> Result<Response<pb::LockResponse>, Status> {
+    async fn lock(&self, request: Request<pb::LockRequest>) -> Reply<pb::LockResponse> {
         let service = self.service(&request)?;
         let pb::LockRequest { name, lease } = request.into_inner();
         let owner = claim(&service, name, lease, Default::default()).await?;
@@ -24,7 +24,7 @@ impl lock_server::Lock for Frontend {
     }
 
     /// Deletes the given key, without checking that it belongs to a lock.
-    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Result<Response<pb::UnlockResponse>, Status> {
+    async fn unlock(&self, request: Request<pb::UnlockRequest>) -> Reply<pb::UnlockResponse> {
         let service = self.service(&request)?;
         let pb::UnlockRequest { key } = request.into_inner();
         if key.is_empty() {

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     convert::{header, response_header},
     convert_request::span,
-    errors::{invalid, status},
+    errors::{Reply, invalid, status},
 };
 
 /// The default lifetime of a token.
@@ -34,7 +34,7 @@ impl Access {
     async fn change(
         &self,
         change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    ) -> Reply<v1::AccessChangeResponse> {
         self.changed(self.service.change_access(change).await)
     }
 
@@ -44,7 +44,7 @@ impl Access {
         &self,
         request: v1::AccessPutUserRequest,
         present: String,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    ) -> Reply<v1::AccessChangeResponse> {
         let v1::AccessPutUserRequest { name, password, no_password, grant, revoke, must_be_new, .. } = request;
         let (Some(password), false) = (password, no_password || must_be_new || !grant.is_empty() || !revoke.is_empty())
         else {
@@ -53,7 +53,7 @@ impl Access {
         self.changed(self.service.change_password(name, present, password).await)
     }
 
-    fn changed(&self, revision: Result<u64, ServiceError>) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    fn changed(&self, revision: Result<u64, ServiceError>) -> Reply<v1::AccessChangeResponse> {
         let revision = revision.map_err(status)?;
         let header = header(&self.service, 0);
         Ok(Response::new(v1::AccessChangeResponse { header, revision }))
@@ -62,10 +62,7 @@ impl Access {
 
 #[tonic::async_trait]
 impl access_server::Access for Access {
-    async fn login(
-        &self,
-        request: Request<v1::AccessLoginRequest>,
-    ) -> Result<Response<v1::AccessLoginResponse>, Status> {
+    async fn login(&self, request: Request<v1::AccessLoginRequest>) -> Reply<v1::AccessLoginResponse> {
         let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();
         let life = if life_ms == 0 { TOKEN_LIFE } else { Duration::from_millis(life_ms) };
         let token = self.service.login(user, password, life).await.map_err(status)?;
@@ -73,10 +70,7 @@ impl access_server::Access for Access {
         Ok(Response::new(v1::AccessLoginResponse { header, token }))
     }
 
-    async fn who_am_i(
-        &self,
-        _: Request<v1::AccessWhoAmIRequest>,
-    ) -> Result<Response<v1::AccessWhoAmIResponse>, Status> {
+    async fn who_am_i(&self, _: Request<v1::AccessWhoAmIRequest>) -> Reply<v1::AccessWhoAmIResponse> {
         let standing = self.service.standing().await.map_err(status)?;
         Ok(Response::new(v1::AccessWhoAmIResponse {
             header: header(&self.service, 0),
@@ -89,7 +83,7 @@ impl access_server::Access for Access {
         }))
     }
 
-    async fn can(&self, request: Request<v1::AccessCanRequest>) -> Result<Response<v1::AccessCanResponse>, Status> {
+    async fn can(&self, request: Request<v1::AccessCanRequest>) -> Reply<v1::AccessCanResponse> {
         let v1::AccessCanRequest { principal, rights, key, range_end, prefix } = request.into_inner();
         let rights = rights_from(rights);
         let keys =
@@ -100,7 +94,7 @@ impl access_server::Access for Access {
         Ok(Response::new(v1::AccessCanResponse { header, allowed }))
     }
 
-    async fn show(&self, _: Request<v1::AccessShowRequest>) -> Result<Response<v1::AccessShowResponse>, Status> {
+    async fn show(&self, _: Request<v1::AccessShowRequest>) -> Reply<v1::AccessShowResponse> {
         let (access, header) = self.service.read(&Everything, Freshness::Linearizable).await.map_err(status)?;
         let AccessAnswer { revision, enforced, users, roles } = access;
         let user = |user: &User| v1::AccessUser {
@@ -117,10 +111,7 @@ impl access_server::Access for Access {
         }))
     }
 
-    async fn put_user(
-        &self,
-        request: Request<v1::AccessPutUserRequest>,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    async fn put_user(&self, request: Request<v1::AccessPutUserRequest>) -> Reply<v1::AccessChangeResponse> {
         let mut request = request.into_inner();
         if let Some(present) = request.present_password.take() {
             return self.change_password(request, present).await;
@@ -132,34 +123,22 @@ impl access_server::Access for Access {
         self.change(|access| changed_user(access, &request, password.as_ref())).await
     }
 
-    async fn delete_user(
-        &self,
-        request: Request<v1::AccessDeleteUserRequest>,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    async fn delete_user(&self, request: Request<v1::AccessDeleteUserRequest>) -> Reply<v1::AccessChangeResponse> {
         let name = request.into_inner().name;
         self.change(|_| Ok(AccessChange::DeleteUser(name.clone()))).await
     }
 
-    async fn put_role(
-        &self,
-        request: Request<v1::AccessPutRoleRequest>,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    async fn put_role(&self, request: Request<v1::AccessPutRoleRequest>) -> Reply<v1::AccessChangeResponse> {
         let role = role_from(request.into_inner().role.unwrap_or_default())?;
         self.change(|_| Ok(AccessChange::PutRole(role.clone()))).await
     }
 
-    async fn delete_role(
-        &self,
-        request: Request<v1::AccessDeleteRoleRequest>,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    async fn delete_role(&self, request: Request<v1::AccessDeleteRoleRequest>) -> Reply<v1::AccessChangeResponse> {
         let name = request.into_inner().name;
         self.change(|_| Ok(AccessChange::DeleteRole(name.clone()))).await
     }
 
-    async fn enforce(
-        &self,
-        request: Request<v1::AccessEnforceRequest>,
-    ) -> Result<Response<v1::AccessChangeResponse>, Status> {
+    async fn enforce(&self, request: Request<v1::AccessEnforceRequest>) -> Reply<v1::AccessChangeResponse> {
         let enforced = request.into_inner().enforced;
         self.change(|_| Ok(AccessChange::Enforce(enforced))).await
     }

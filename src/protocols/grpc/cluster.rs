@@ -17,7 +17,7 @@ use crate::{
     backup::{Backups, Chunks},
     convert::{header, response_header},
     convert_request::freshness,
-    errors::{Fault, invalid, status},
+    errors::{Fault, Reply, invalid, status},
 };
 
 /// The `Cluster` service. Clones share their state.
@@ -68,7 +68,7 @@ impl Cluster {
 impl cluster_server::Cluster for Cluster {
     type BackupStream = Chunks;
 
-    async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Chunks>, Status> {
+    async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Chunks> {
         let place = self.backups.place()?;
         let (state, header) = self.service.whole_state().await.map_err(status)?;
         Ok(Response::new(self.backups.begin(place, state, response_header(header), false)))
@@ -76,16 +76,13 @@ impl cluster_server::Cluster for Cluster {
 
     type StaleBackupStream = Chunks;
 
-    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Chunks>, Status> {
+    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Chunks> {
         let place = self.backups.place()?;
         let (state, header) = self.service.applied_state().await.map_err(status)?;
         Ok(Response::new(self.backups.begin(place, state, response_header(header), true)))
     }
 
-    async fn status(
-        &self,
-        request: Request<v1::ClusterStatusRequest>,
-    ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
+    async fn status(&self, request: Request<v1::ClusterStatusRequest>) -> Reply<v1::ClusterStatusResponse> {
         let local = request.into_inner().local;
         let members = if local { vec![self.members.own_status()] } else { self.members.statuses().await };
         let (header, own_id) = (header(&self.service, 0), self.service.header(0).member);
@@ -95,20 +92,14 @@ impl cluster_server::Cluster for Cluster {
         Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue }))
     }
 
-    async fn members(
-        &self,
-        request: Request<v1::ClusterMembersRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn members(&self, request: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {
         if let Freshness::Linearizable = freshness(request.into_inner().consistency, 0)? {
             self.service.fresh(Freshness::Linearizable).await.map_err(status)?;
         }
         Ok(self.members_response())
     }
 
-    async fn add_learner(
-        &self,
-        request: Request<v1::ClusterAddLearnerRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn add_learner(&self, request: Request<v1::ClusterAddLearnerRequest>) -> Reply<v1::ClusterMembersResponse> {
         let request = request.into_inner();
         let id = node_id(request.node_id)?;
         for (field, given) in [("client_address", &request.client_address), ("peer_address", &request.peer_address)] {
@@ -120,19 +111,13 @@ impl cluster_server::Cluster for Cluster {
         Ok(self.changed_members().await)
     }
 
-    async fn promote(
-        &self,
-        request: Request<v1::ClusterPromoteRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn promote(&self, request: Request<v1::ClusterPromoteRequest>) -> Reply<v1::ClusterMembersResponse> {
         let request = request.into_inner();
         self.admin(Admin::Promote { id: node_id(request.node_id)?, force: request.force }).await?;
         Ok(self.changed_members().await)
     }
 
-    async fn remove(
-        &self,
-        request: Request<v1::ClusterRemoveRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn remove(&self, request: Request<v1::ClusterRemoveRequest>) -> Reply<v1::ClusterMembersResponse> {
         let request = request.into_inner();
         let id = node_id(request.node_id)?;
         self.admin(Admin::Remove { id, force: request.force }).await?;
@@ -145,7 +130,7 @@ impl cluster_server::Cluster for Cluster {
     async fn transfer_leader(
         &self,
         request: Request<v1::ClusterTransferLeaderRequest>,
-    ) -> Result<Response<v1::ClusterTransferLeaderResponse>, Status> {
+    ) -> Reply<v1::ClusterTransferLeaderResponse> {
         let id = match request.into_inner().node_id {
             0 => 0,
             id => node_id(id)?,

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     convert::{self, header, response_header},
     convert_request::{attempt, freshness, request_id, session_id, wait},
-    errors::{invalid, status},
+    errors::{Reply, invalid, status},
 };
 
 /// The `Election` service.
@@ -42,10 +42,7 @@ fn leader_response(answer: QueueAnswer, header: Header) -> v1::ElectionLeaderRes
 
 #[tonic::async_trait]
 impl election_server::Election for Election {
-    async fn campaign(
-        &self,
-        request: Request<v1::ElectionCampaignRequest>,
-    ) -> Result<Response<v1::ElectionCampaignResponse>, Status> {
+    async fn campaign(&self, request: Request<v1::ElectionCampaignRequest>) -> Reply<v1::ElectionCampaignResponse> {
         let request = request.into_inner();
         let patience = wait(request.wait_ms)?;
         if request.attempt == 0 && priority_of(&request.suffix).is_some() {
@@ -73,7 +70,7 @@ impl election_server::Election for Election {
     async fn await_successor(
         &self,
         request: Request<v1::ElectionAwaitSuccessorRequest>,
-    ) -> Result<Response<v1::ElectionAwaitSuccessorResponse>, Status> {
+    ) -> Reply<v1::ElectionAwaitSuccessorResponse> {
         let v1::ElectionAwaitSuccessorRequest { name, token, after_ms } = request.into_inner();
         let view = self.service.await_successor(name, token, Duration::from_millis(after_ms)).await.map_err(status)?;
         Ok(Response::new(v1::ElectionAwaitSuccessorResponse {
@@ -82,10 +79,7 @@ impl election_server::Election for Election {
         }))
     }
 
-    async fn proclaim(
-        &self,
-        request: Request<v1::ElectionProclaimRequest>,
-    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+    async fn proclaim(&self, request: Request<v1::ElectionProclaimRequest>) -> Reply<v1::ElectionProclaimResponse> {
         let request = request.into_inner();
         let command = Command::Proclaim {
             session: session_id(request.session_id)?,
@@ -100,7 +94,7 @@ impl election_server::Election for Election {
     async fn proclaim_once(
         &self,
         request: Request<v1::ElectionProclaimOnceRequest>,
-    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+    ) -> Reply<v1::ElectionProclaimResponse> {
         let v1::ElectionProclaimOnceRequest { name, request_id: id, token, value } = request.into_inner();
         let id = request_id(id)?.ok_or_else(|| invalid("request_id is missing; without one, call Proclaim"))?;
         let command = Command::Proclaim { session: id.session, name, token, value };
@@ -108,20 +102,14 @@ impl election_server::Election for Election {
         Ok(Response::new(v1::ElectionProclaimResponse { header: header(&self.service, token) }))
     }
 
-    async fn resign(
-        &self,
-        request: Request<v1::ElectionResignRequest>,
-    ) -> Result<Response<v1::ElectionResignResponse>, Status> {
+    async fn resign(&self, request: Request<v1::ElectionResignRequest>) -> Reply<v1::ElectionResignResponse> {
         let request = request.into_inner();
         let command = Release(request.name, session_id(request.session_id)?, Which::Token(request.token));
         let view = self.service.write(command, None).await.map_err(status)?;
         Ok(Response::new(v1::ElectionResignResponse { header: header(&self.service, view.mod_revision) }))
     }
 
-    async fn leader(
-        &self,
-        request: Request<v1::ElectionLeaderRequest>,
-    ) -> Result<Response<v1::ElectionLeaderResponse>, Status> {
+    async fn leader(&self, request: Request<v1::ElectionLeaderRequest>) -> Reply<v1::ElectionLeaderResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         // The leader is the oldest owner; waiters are only counted.
@@ -132,10 +120,7 @@ impl election_server::Election for Election {
 
     type ObserveStream = BoxStream<'static, Result<v1::ElectionLeaderResponse, Status>>;
 
-    async fn observe(
-        &self,
-        request: Request<v1::ElectionObserveRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
+    async fn observe(&self, request: Request<v1::ElectionObserveRequest>) -> Reply<Self::ObserveStream> {
         let leaders = LeaderStream::open(&self.service, request.into_inner().name).await.map_err(status)?;
         Ok(Response::new(Box::pin(stream::try_unfold(leaders, |mut leaders| async {
             let (answer, header) = leaders.next().await.map_err(status)?;

@@ -16,6 +16,9 @@ use ringfence_service::{ServiceError, proposer::WriteError, reader::ReadError};
 use tonic::{Code, Status, metadata::MetadataValue};
 use tonic_types::{ErrorDetails, StatusExt};
 
+/// The outcome of a gRPC call.
+pub(crate) type Reply<T> = Result<tonic::Response<T>, Status>;
+
 /// The trailer that tells gRPC's built-in retries how many milliseconds to wait. A negative value
 /// forbids a retry.
 const PUSHBACK: &str = "grpc-retry-pushback-ms";

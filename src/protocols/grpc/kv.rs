@@ -16,7 +16,7 @@ use crate::{
     answer_size::{fit_txn, respond},
     convert::{header, key_value, range_response, response_header, txn_response},
     convert_request::{self, freshness, page, request_id, underway},
-    errors::{invalid, refused, status},
+    errors::{Reply, invalid, refused, status},
     nodes,
 };
 
@@ -34,7 +34,7 @@ impl Kv {
 
 #[tonic::async_trait]
 impl kv_server::Kv for Kv {
-    async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
+    async fn range(&self, request: Request<v1::RangeRequest>) -> Reply<v1::RangeResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let range = convert_request::range(request)?;
@@ -43,7 +43,7 @@ impl kv_server::Kv for Kv {
         Ok(respond(range_response(answer, Some(response_header(header))), held))
     }
 
-    async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::PutResponse>, Status> {
+    async fn put(&self, request: Request<v1::PutRequest>) -> Reply<v1::PutResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
         let id = request_id(request.request_id)?;
@@ -53,7 +53,7 @@ impl kv_server::Kv for Kv {
         Ok(Response::new(v1::PutResponse { header, key, prev_kv: prev.map(key_value) }))
     }
 
-    async fn delete(&self, request: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteResponse>, Status> {
+    async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
         let id = request_id(request.request_id)?;
@@ -63,7 +63,7 @@ impl kv_server::Kv for Kv {
         Ok(Response::new(v1::DeleteResponse { header, deleted, prev_kvs: prev.into_iter().map(key_value).collect() }))
     }
 
-    async fn txn(&self, request: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
+    async fn txn(&self, request: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         let underway = underway(&request);
         let request = request.into_inner();
         let id = request_id(request.request_id)?;
@@ -74,13 +74,13 @@ impl kv_server::Kv for Kv {
         Ok(Response::new(response))
     }
 
-    async fn compact(&self, request: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
+    async fn compact(&self, request: Request<v1::CompactRequest>) -> Reply<v1::CompactResponse> {
         let revision = request.into_inner().revision;
         self.service.write(Command::Compact { revision }, None).await.map_err(status)?;
         Ok(Response::new(v1::CompactResponse { header: header(&self.service, revision) }))
     }
 
-    async fn advance(&self, request: Request<v1::AdvanceRequest>) -> Result<Response<v1::AdvanceResponse>, Status> {
+    async fn advance(&self, request: Request<v1::AdvanceRequest>) -> Reply<v1::AdvanceResponse> {
         let revision = request.into_inner().revision;
         if revision == 0 {
             return Err(invalid("revision is 0; it must be at least 1"));
@@ -94,21 +94,15 @@ impl kv_server::Kv for Kv {
         }
     }
 
-    async fn import_nodes(
-        &self,
-        request: Request<v1::ImportNodesRequest>,
-    ) -> Result<Response<v1::ImportNodesResponse>, Status> {
+    async fn import_nodes(&self, request: Request<v1::ImportNodesRequest>) -> Reply<v1::ImportNodesResponse> {
         nodes::import(&self.service, request.into_inner()).await.map(Response::new)
     }
 
-    async fn set_node_acl(
-        &self,
-        request: Request<v1::SetNodeAclRequest>,
-    ) -> Result<Response<v1::SetNodeAclResponse>, Status> {
+    async fn set_node_acl(&self, request: Request<v1::SetNodeAclRequest>) -> Reply<v1::SetNodeAclResponse> {
         nodes::set_acl(&self.service, request.into_inner()).await.map(Response::new)
     }
 
-    async fn history(&self, request: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
+    async fn history(&self, request: Request<v1::HistoryRequest>) -> Reply<v1::HistoryResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, limits::HISTORY_VERSIONS_MAX)?;

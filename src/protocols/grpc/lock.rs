@@ -9,13 +9,13 @@ use ringfence_service::{
     Freshness, Service, Until,
     writes::{ForceRelease, Release, Write},
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 use crate::{
     answer_size::{fit_locks, fit_queue},
     convert::{self, header, response_header},
     convert_request::{claim, claim_set, freshness, page, session_id, wait},
-    errors::status,
+    errors::{Reply, status},
 };
 
 /// Maximum number of owners, waiters or names in one response.
@@ -39,10 +39,7 @@ impl Lock {
         })
     }
 
-    async fn released(
-        &self,
-        release: impl Write<Reply = ClaimView>,
-    ) -> Result<Response<v1::LockReleaseResponse>, Status> {
+    async fn released(&self, release: impl Write<Reply = ClaimView>) -> Reply<v1::LockReleaseResponse> {
         let view = self.service.write(release, None).await.map_err(status)?;
         Ok(Response::new(v1::LockReleaseResponse {
             header: header(&self.service, view.mod_revision),
@@ -51,10 +48,7 @@ impl Lock {
     }
 
     /// Serves `Acquire`, and honours the field `queued`.
-    pub(crate) async fn acquire_pipelined(
-        &self,
-        request: v1::LockAcquireRequest,
-    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+    pub(crate) async fn acquire_pipelined(&self, request: v1::LockAcquireRequest) -> Reply<v1::LockAcquireResponse> {
         let patience = wait(request.wait_ms)?;
         let wait = if request.queued && request.attempt == 1 { Service::resume_claim } else { Service::claim };
         wait(&self.service, claim(request, false)?, patience).await.map(|view| self.acquired(view)).map_err(status)
@@ -63,18 +57,12 @@ impl Lock {
 
 #[tonic::async_trait]
 impl lock_server::Lock for Lock {
-    async fn acquire(
-        &self,
-        request: Request<v1::LockAcquireRequest>,
-    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+    async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         // Retry policies and proxies resend gRPC calls, so each call must enter the log.
         self.acquire_pipelined(v1::LockAcquireRequest { queued: false, ..request.into_inner() }).await
     }
 
-    async fn try_acquire(
-        &self,
-        request: Request<v1::LockTryAcquireRequest>,
-    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+    async fn try_acquire(&self, request: Request<v1::LockTryAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         let v1::LockTryAcquireRequest { name, session_id, suffix, mode, permits, value, attempt } =
             request.into_inner();
         let request = v1::LockAcquireRequest {
@@ -92,10 +80,7 @@ impl lock_server::Lock for Lock {
         self.service.claim(claim, None).await.map(|view| self.acquired(view)).map_err(status)
     }
 
-    async fn acquire_all(
-        &self,
-        request: Request<v1::LockAcquireAllRequest>,
-    ) -> Result<Response<v1::LockAcquireAllResponse>, Status> {
+    async fn acquire_all(&self, request: Request<v1::LockAcquireAllRequest>) -> Reply<v1::LockAcquireAllResponse> {
         let mut request = request.into_inner();
         let (id, patience) = (session_id(request.session_id)?, wait(request.wait_ms)?);
         let session = request.open_session.take().map(|session| OpenSession::new(id, session.ttl_ms, session.owner));
@@ -108,10 +93,7 @@ impl lock_server::Lock for Lock {
         }))
     }
 
-    async fn release(
-        &self,
-        request: Request<v1::LockReleaseRequest>,
-    ) -> Result<Response<v1::LockReleaseResponse>, Status> {
+    async fn release(&self, request: Request<v1::LockReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         let request = request.into_inner();
         let which = match request.token {
             0 => Which::Suffix(request.suffix),
@@ -121,10 +103,7 @@ impl lock_server::Lock for Lock {
         self.released(Release(request.name, session, which)).await
     }
 
-    async fn validate(
-        &self,
-        request: Request<v1::LockValidateRequest>,
-    ) -> Result<Response<v1::LockValidateResponse>, Status> {
+    async fn validate(&self, request: Request<v1::LockValidateRequest>) -> Reply<v1::LockValidateResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let query = Owner { name: request.name, token: request.token };
@@ -136,10 +115,7 @@ impl lock_server::Lock for Lock {
         }))
     }
 
-    async fn describe(
-        &self,
-        request: Request<v1::LockDescribeRequest>,
-    ) -> Result<Response<v1::LockDescribeResponse>, Status> {
+    async fn describe(&self, request: Request<v1::LockDescribeRequest>) -> Reply<v1::LockDescribeResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let query = Queue { name: request.name, limit: page(request.limit, PAGE_MAX)? };
@@ -156,7 +132,7 @@ impl lock_server::Lock for Lock {
         Ok(Response::new(response))
     }
 
-    async fn list(&self, request: Request<v1::LockListRequest>) -> Result<Response<v1::LockListResponse>, Status> {
+    async fn list(&self, request: Request<v1::LockListRequest>) -> Reply<v1::LockListResponse> {
         let request = request.into_inner();
         let freshness: Freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;
@@ -171,18 +147,12 @@ impl lock_server::Lock for Lock {
         Ok(Response::new(response))
     }
 
-    async fn force_release(
-        &self,
-        request: Request<v1::LockForceReleaseRequest>,
-    ) -> Result<Response<v1::LockReleaseResponse>, Status> {
+    async fn force_release(&self, request: Request<v1::LockForceReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         let v1::LockForceReleaseRequest { name, token, reason } = request.into_inner();
         self.released(ForceRelease(name, token, reason)).await
     }
 
-    async fn set_permits(
-        &self,
-        request: Request<v1::LockSetPermitsRequest>,
-    ) -> Result<Response<v1::LockSetPermitsResponse>, Status> {
+    async fn set_permits(&self, request: Request<v1::LockSetPermitsRequest>) -> Reply<v1::LockSetPermitsResponse> {
         let v1::LockSetPermitsRequest { name, permits } = request.into_inner();
         self.service.write(Command::SetPermits { name, permits }, None).await.map_err(status)?;
         let header = header(&self.service, 0);

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::{
     convert::{self, header, response_header, session_info},
     convert_request::{freshness, mode, page, session_id, underway},
-    errors::{refused, refused_subject, requests_ended, status, stopping},
+    errors::{Reply, refused, refused_subject, requests_ended, status, stopping},
 };
 
 /// Maximum number of sessions in one response. Also the maximum number of keys listed for one
@@ -46,10 +46,7 @@ type Renewal = Result<v1::SessionRenewResponse, Status>;
 
 #[tonic::async_trait]
 impl session_server::Session for Session {
-    async fn open(
-        &self,
-        request: Request<v1::SessionOpenRequest>,
-    ) -> Result<Response<v1::SessionOpenResponse>, Status> {
+    async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         let underway = underway(&request);
         let v1::SessionOpenRequest { ttl_ms, owner, claim } = request.into_inner();
         let (id, claim) = match claim.map(first_claim).transpose()? {
@@ -65,10 +62,7 @@ impl session_server::Session for Session {
 
     type RenewStream = Pin<Box<dyn Stream<Item = Renewal> + Send>>;
 
-    async fn renew(
-        &self,
-        request: Request<Streaming<v1::SessionRenewRequest>>,
-    ) -> Result<Response<Self::RenewStream>, Status> {
+    async fn renew(&self, request: Request<Streaming<v1::SessionRenewRequest>>) -> Reply<Self::RenewStream> {
         let (sender, receiver) = mpsc::channel(RENEW_BUFFER);
         let (service, asked) = (self.service.clone(), request.into_inner());
         tokio::spawn(async move {
@@ -85,26 +79,17 @@ impl session_server::Session for Session {
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 
-    async fn renew_once(
-        &self,
-        request: Request<v1::SessionRenewRequest>,
-    ) -> Result<Response<v1::SessionRenewResponse>, Status> {
+    async fn renew_once(&self, request: Request<v1::SessionRenewRequest>) -> Reply<v1::SessionRenewResponse> {
         renew(&self.service, request.into_inner()).await.map(Response::new)
     }
 
-    async fn close(
-        &self,
-        request: Request<v1::SessionCloseRequest>,
-    ) -> Result<Response<v1::SessionCloseResponse>, Status> {
+    async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
         let id = session_id(request.into_inner().session_id)?;
         let deleted = self.service.write(CloseSession(id), None).await.map_err(subject_status)?;
         Ok(Response::new(v1::SessionCloseResponse { header: header(&self.service, 0), deleted }))
     }
 
-    async fn describe(
-        &self,
-        request: Request<v1::SessionDescribeRequest>,
-    ) -> Result<Response<v1::SessionDescribeResponse>, Status> {
+    async fn describe(&self, request: Request<v1::SessionDescribeRequest>) -> Reply<v1::SessionDescribeResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let id = session_id(request.session_id)?;
@@ -119,10 +104,7 @@ impl session_server::Session for Session {
         }))
     }
 
-    async fn list(
-        &self,
-        request: Request<v1::SessionListRequest>,
-    ) -> Result<Response<v1::SessionListResponse>, Status> {
+    async fn list(&self, request: Request<v1::SessionListRequest>) -> Reply<v1::SessionListResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;
         let limit = page(request.limit, PAGE_MAX)?;

@@ -17,6 +17,7 @@ mod observe;
 use self::observe::{Observer, leader};
 use crate::{
     Frontend,
+    errors::Reply,
     frontend::{header, key_value, signed, until},
     proto::v3electionpb::{self as pb, election_server},
     queue::{claim, status},
@@ -24,7 +25,7 @@ use crate::{
 
 #[tonic::async_trait]
 impl election_server::Election for Frontend {
-    async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Result<Response<pb::CampaignResponse>, Status> {
+    async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Reply<pb::CampaignResponse> {
         let service = self.service(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.into_inner();
         // A candidate that campaigns again already has a claim. If the value has changed, update
@@ -49,7 +50,7 @@ impl election_server::Election for Frontend {
         }))
     }
 
-    async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Result<Response<pb::ProclaimResponse>, Status> {
+    async fn proclaim(&self, request: Request<pb::ProclaimRequest>) -> Reply<pb::ProclaimResponse> {
         let service = self.service(&request)?;
         let pb::ProclaimRequest { leader, value } = request.into_inner();
         let leader = leader.ok_or_else(no_leader_key)?;
@@ -60,7 +61,7 @@ impl election_server::Election for Frontend {
         Ok(Response::new(pb::ProclaimResponse { header: header(service.header(0)) }))
     }
 
-    async fn leader(&self, request: Request<pb::LeaderRequest>) -> Result<Response<pb::LeaderResponse>, Status> {
+    async fn leader(&self, request: Request<pb::LeaderRequest>) -> Reply<pb::LeaderResponse> {
         let service = self.service(&request)?;
         let (leader, at) = leader(&service, &request.into_inner().name).await?;
         let leader = leader.ok_or_else(|| Status::unknown("election: no leader"))?;
@@ -69,13 +70,13 @@ impl election_server::Election for Frontend {
 
     type ObserveStream = BoxStream<'static, Result<pb::LeaderResponse, Status>>;
 
-    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
+    async fn observe(&self, request: Request<pb::LeaderRequest>) -> Reply<Self::ObserveStream> {
         let service = self.service(&request)?;
         let ends = self.ends(&request);
         Ok(Response::new(until(Observer::new(service, request.into_inner().name).into_stream(), ends)))
     }
 
-    async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {
+    async fn resign(&self, request: Request<pb::ResignRequest>) -> Reply<pb::ResignResponse> {
         let service = self.service(&request)?;
         let leader = request.into_inner().leader.ok_or_else(no_leader_key)?;
         let delete = Delete { release_claims: true, ..Delete::new(Span::Key(leader.key.clone())) };

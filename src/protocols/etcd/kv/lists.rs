@@ -9,7 +9,7 @@ use ringfence_service::{
 use tonic::{Response, Status};
 
 use crate::{
-    errors::status,
+    errors::{Reply, status},
     frontend::{header, key_value, signed},
     proto::etcdserverpb as pb,
 };
@@ -20,7 +20,7 @@ type Answers = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 ///
 /// # Errors
 /// Fails if the range query is refused.
-pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> Result<Response<Answers>, Status> {
+pub async fn by_pages(service: &Service, range: Range, freshness: Freshness) -> Reply<Answers> {
     let mut pages = Pages::open(service, range, freshness).await.map_err(status)?;
     let held = pages.held.clone();
     // Read the first page now, so that a refused range fails the call before a stream opens.

@@ -30,7 +30,7 @@ pub(crate) use self::requests::{as_prefix, span};
 use crate::large_message::LargeMessage;
 use crate::{
     Frontend,
-    errors::{self, status},
+    errors::{self, Reply, status},
     frontend::{header, key_value, signed},
     proto::etcdserverpb::{self as pb, kv_server},
 };
@@ -48,7 +48,7 @@ pub(crate) fn freshness(serializable: bool) -> Freshness {
 }
 
 /// Reads a whole range into one response, which counts against the memory budget until it is sent.
-async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<Response<pb::RangeResponse>, Status> {
+async fn read(service: &Service, range: Range, freshness: Freshness) -> Reply<pb::RangeResponse> {
     let counted = service.read_in_turn(WholeRange(range), freshness).await.map_err(status)?;
     let Counted { answer, header: head, held } = counted;
     let is_long = answer.keys.len() > KEYS_MANY;
@@ -64,10 +64,7 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Result<R
 /// Serves `Range` like the gRPC trait's method, but encodes a large response without blocking other
 /// tasks. The table of unary calls uses this function.
 #[cfg(not(madsim))]
-pub async fn range(
-    frontend: Frontend,
-    request: Request<pb::RangeRequest>,
-) -> Result<Response<LargeMessage<pb::RangeResponse>>, Status> {
+pub async fn range(frontend: Frontend, request: Request<pb::RangeRequest>) -> Reply<LargeMessage<pb::RangeResponse>> {
     let response = kv_server::Kv::range(&frontend, request).await?;
     let is_counted = response.extensions().get::<AnswerPermit>().is_some();
     Ok(response.map(|message| LargeMessage::new(message, is_counted)))
@@ -75,7 +72,7 @@ pub async fn range(
 
 #[tonic::async_trait]
 impl kv_server::Kv for Frontend {
-    async fn range(&self, request: Request<pb::RangeRequest>) -> Result<Response<pb::RangeResponse>, Status> {
+    async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
         let service = self.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
@@ -84,10 +81,7 @@ impl kv_server::Kv for Frontend {
 
     type RangeStreamStream = BoxStream<'static, Result<pb::RangeStreamResponse, Status>>;
 
-    async fn range_stream(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+    async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Reply<Self::RangeStreamStream> {
         let service = self.service(&request)?;
         let request = request.into_inner();
         let freshness = freshness(request.serializable);
@@ -104,7 +98,7 @@ impl kv_server::Kv for Frontend {
         }))
     }
 
-    async fn put(&self, request: Request<pb::PutRequest>) -> Result<Response<pb::PutResponse>, Status> {
+    async fn put(&self, request: Request<pb::PutRequest>) -> Reply<pb::PutResponse> {
         let service = self.service(&request)?;
         let id = once::request_id(&request, request.get_ref().lease)?;
         let put = requests::put(request.into_inner(), &[])?;
@@ -112,10 +106,7 @@ impl kv_server::Kv for Frontend {
         Ok(Response::new(pb::PutResponse { header: header(service.header_at(revision)), prev_kv: prev.map(key_value) }))
     }
 
-    async fn delete_range(
-        &self,
-        request: Request<pb::DeleteRangeRequest>,
-    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+    async fn delete_range(&self, request: Request<pb::DeleteRangeRequest>) -> Reply<pb::DeleteRangeResponse> {
         let service = self.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let delete = requests::delete(request.into_inner())?;
@@ -124,7 +115,7 @@ impl kv_server::Kv for Frontend {
         Ok(Response::new(pb::DeleteRangeResponse { header, deleted: signed(deleted), prev_kvs }))
     }
 
-    async fn txn(&self, request: Request<pb::TxnRequest>) -> Result<Response<pb::TxnResponse>, Status> {
+    async fn txn(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
         let service = self.service(&request)?;
         let id = once::request_id(&request, 0)?;
         let request = request.into_inner();
@@ -140,10 +131,7 @@ impl kv_server::Kv for Frontend {
         Ok(Response::new(responses::txn(reply, header(head))))
     }
 
-    async fn compact(
-        &self,
-        request: Request<pb::CompactionRequest>,
-    ) -> Result<Response<pb::CompactionResponse>, Status> {
+    async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {
         let service = self.service(&request)?;
         let revision = u64::try_from(request.into_inner().revision).unwrap_or_default();
         if revision == 0 {

@@ -20,7 +20,7 @@ use self::snapshot::Snapshots;
 use crate::{
     Frontend,
     cluster::administer,
-    errors::{self, own, refused, status, unserved},
+    errors::{self, Reply, own, refused, status, unserved},
     frontend::{header, signed},
     proto::etcdserverpb::{self as pb, AlarmType, alarm_request::AlarmAction, maintenance_server},
     version::{CLUSTER_VERSION, VERSION},
@@ -69,7 +69,7 @@ impl Maintenance {
 
 #[tonic::async_trait]
 impl maintenance_server::Maintenance for Maintenance {
-    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
+    async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Reply<pb::AlarmResponse> {
         let service = self.frontend.service(&request)?;
         let asked = request.into_inner();
         if asked.action != i32::from(AlarmAction::Get) {
@@ -84,7 +84,7 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::AlarmResponse { header: header(service.header(0)), alarms }))
     }
 
-    async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
         let service = self.frontend.service(&request)?;
         let own = self.frontend.members.own_status();
         // Keep both sizes above 0, because clients divide by them. Never report an on-disk size
@@ -109,15 +109,12 @@ impl maintenance_server::Maintenance for Maintenance {
         }))
     }
 
-    async fn defragment(
-        &self,
-        request: Request<pb::DefragmentRequest>,
-    ) -> Result<Response<pb::DefragmentResponse>, Status> {
+    async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
         self.frontend.service(&request)?;
         Ok(Response::new(pb::DefragmentResponse::default()))
     }
 
-    async fn hash(&self, request: Request<pb::HashRequest>) -> Result<Response<pb::HashResponse>, Status> {
+    async fn hash(&self, request: Request<pb::HashRequest>) -> Reply<pb::HashResponse> {
         let service = self.frontend.service(&request)?;
         service.administer().await.map_err(status)?;
         let own = self.frontend.members.own_status();
@@ -125,7 +122,7 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::HashResponse { header: header(service.header_at(own.revision)), hash }))
     }
 
-    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Result<Response<pb::HashKvResponse>, Status> {
+    async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Reply<pb::HashKvResponse> {
         let service = self.frontend.service(&request)?;
         let (state, head) = service.whole_state().await.map_err(status)?;
         let revision = match u64::try_from(request.into_inner().revision) {
@@ -144,15 +141,12 @@ impl maintenance_server::Maintenance for Maintenance {
 
     type SnapshotStream = BoxStream<'static, Result<pb::SnapshotResponse, Status>>;
 
-    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<Self::SnapshotStream>, Status> {
+    async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Reply<Self::SnapshotStream> {
         let service = self.frontend.service(&request)?;
         self.snapshots.begin(&service).await.map(Response::new)
     }
 
-    async fn move_leader(
-        &self,
-        request: Request<pb::MoveLeaderRequest>,
-    ) -> Result<Response<pb::MoveLeaderResponse>, Status> {
+    async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Reply<pb::MoveLeaderResponse> {
         let service = self.frontend.service(&request)?;
         let id = request.into_inner().target_id;
         if !self.frontend.members.all().iter().any(|member| member.id == id) {
@@ -162,10 +156,7 @@ impl maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::MoveLeaderResponse { header: header(service.header(0)) }))
     }
 
-    async fn downgrade(
-        &self,
-        request: Request<pb::DowngradeRequest>,
-    ) -> Result<Response<pb::DowngradeResponse>, Status> {
+    async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Reply<pb::DowngradeResponse> {
         self.frontend.service(&request)?;
         Err(unserved("members are downgraded one by one, as long as the cluster's feature level allows it"))
     }

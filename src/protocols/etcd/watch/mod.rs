@@ -18,7 +18,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use self::watches::Watches;
 use crate::{
     Frontend,
-    errors::{NO_LEADER, own},
+    errors::{NO_LEADER, Reply, own},
     frontend::{needs_leader, until},
     proto::etcdserverpb::{self as pb, watch_server},
 };
@@ -29,7 +29,7 @@ type Responses = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
-    async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Result<Response<Responses>, Status> {
+    async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Reply<Responses> {
         let service = self.service(&request)?;
         let (ends, leaving) = (self.ends(&request), service.leaving());
         // The Go client cancels the application's watches only if the error message is "no leader".

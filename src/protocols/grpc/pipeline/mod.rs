@@ -43,7 +43,7 @@ use crate::transport;
 use crate::{
     cluster::Cluster,
     election::Election,
-    errors::{deadline_exceeded, overloaded, requests_ended, stopping},
+    errors::{Reply, deadline_exceeded, overloaded, requests_ended, stopping},
     kv::Kv,
     limits::{LINK_SILENCE_MAX, PIPELINE_MESSAGE_BYTES_MAX},
     lock::Lock,
@@ -113,7 +113,7 @@ impl Pipeline {
 impl pipeline_server::Pipeline for Pipeline {
     type OpenStream = Calls;
 
-    async fn open(&self, request: Request<Streaming<v1::PipelineRequest>>) -> Result<Response<Calls>, Status> {
+    async fn open(&self, request: Request<Streaming<v1::PipelineRequest>>) -> Reply<Calls> {
         Ok(Response::new(Calls::new(self.clone(), request.into_inner().boxed())))
     }
 }
@@ -165,7 +165,7 @@ impl Services {
 /// Converts a service's result to a pipeline answer. If the response is large, the answer instead
 /// tells the client to repeat the call over plain gRPC, so that the response doesn't hold up the
 /// other calls on this stream.
-fn said<T>(result: Result<Response<T>, Status>, answer: fn(T) -> Answer) -> Answer {
+fn said<T>(result: Reply<T>, answer: fn(T) -> Answer) -> Answer {
     match result {
         Ok(response) if response.extensions().get::<AnswerPermit>().is_some() => Answer::Alone(v1::PipelineAlone {}),
         Ok(response) => answer(response.into_inner()),

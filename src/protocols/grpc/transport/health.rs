@@ -7,6 +7,7 @@
 
 use std::pin::Pin;
 
+use crate::errors::Reply;
 use futures::{Stream, StreamExt};
 use ringfence_proto::v1;
 use ringfence_replica::Stopping;
@@ -78,7 +79,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
 impl Health for Reports {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
-    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
         let name = request.into_inner().service;
         if !NAMES.contains(&&*name) {
             // Don't quote the name: it may have any length, and a status must fit into the response
@@ -88,7 +89,7 @@ impl Health for Reports {
         Ok(Response::new(response(*self.status.borrow())))
     }
 
-    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Reply<Self::WatchStream> {
         let reported = WatchStream::new(self.status.clone());
         if NAMES.contains(&&*request.into_inner().service) {
             return Ok(Response::new(Box::pin(reported.map(|status| Ok(response(status))))));

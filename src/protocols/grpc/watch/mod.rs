@@ -33,7 +33,7 @@ use self::wording::{GrpcWording, WHOLE};
 use crate::{
     convert::{self, header},
     convert_request::span,
-    errors,
+    errors::{self, Reply},
 };
 
 /// Maximum number of watches on one stream. Each may buffer a mebibyte, so one client costs at most
@@ -67,7 +67,7 @@ type Sent = Result<v1::WatchResponse, Status>;
 impl watch_server::Watch for Watch {
     type WatchStream = Responses;
 
-    async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Result<Response<Responses>, Status> {
+    async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Responses> {
         Ok(Response::new(self.respond(request.into_inner().boxed(), WHOLE)))
     }
 }

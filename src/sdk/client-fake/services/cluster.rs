@@ -2,28 +2,26 @@
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::cluster_server::Cluster;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Status};
 
+use super::member::Reply;
 use super::{Member, not_implemented};
 
 #[tonic::async_trait]
 impl Cluster for Member {
     type BackupStream = futures::stream::Empty<Result<v1::ClusterBackupResponse, Status>>;
 
-    async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+    async fn backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Self::BackupStream> {
         not_implemented()
     }
 
     type StaleBackupStream = Self::BackupStream;
 
-    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
+    async fn stale_backup(&self, _: Request<v1::ClusterBackupRequest>) -> Reply<Self::BackupStream> {
         not_implemented()
     }
 
-    async fn members(
-        &self,
-        _: Request<v1::ClusterMembersRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn members(&self, _: Request<v1::ClusterMembersRequest>) -> Reply<v1::ClusterMembersResponse> {
         self.serve("members", async || {
             Ok(v1::ClusterMembersResponse {
                 header: self.header(),
@@ -35,38 +33,26 @@ impl Cluster for Member {
         .await
     }
 
-    async fn status(
-        &self,
-        _: Request<v1::ClusterStatusRequest>,
-    ) -> Result<Response<v1::ClusterStatusResponse>, Status> {
+    async fn status(&self, _: Request<v1::ClusterStatusRequest>) -> Reply<v1::ClusterStatusResponse> {
         not_implemented()
     }
 
-    async fn add_learner(
-        &self,
-        _: Request<v1::ClusterAddLearnerRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn add_learner(&self, _: Request<v1::ClusterAddLearnerRequest>) -> Reply<v1::ClusterMembersResponse> {
         not_implemented()
     }
 
-    async fn promote(
-        &self,
-        _: Request<v1::ClusterPromoteRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn promote(&self, _: Request<v1::ClusterPromoteRequest>) -> Reply<v1::ClusterMembersResponse> {
         not_implemented()
     }
 
-    async fn remove(
-        &self,
-        _: Request<v1::ClusterRemoveRequest>,
-    ) -> Result<Response<v1::ClusterMembersResponse>, Status> {
+    async fn remove(&self, _: Request<v1::ClusterRemoveRequest>) -> Reply<v1::ClusterMembersResponse> {
         not_implemented()
     }
 
     async fn transfer_leader(
         &self,
         _: Request<v1::ClusterTransferLeaderRequest>,
-    ) -> Result<Response<v1::ClusterTransferLeaderResponse>, Status> {
+    ) -> Reply<v1::ClusterTransferLeaderResponse> {
         not_implemented()
     }
 }

@@ -4,17 +4,15 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::election_server::Election;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request};
 
+use super::member::Reply;
 use super::{Boxed, Member, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]
 impl Election for Member {
-    async fn campaign(
-        &self,
-        request: Request<v1::ElectionCampaignRequest>,
-    ) -> Result<Response<v1::ElectionCampaignResponse>, Status> {
+    async fn campaign(&self, request: Request<v1::ElectionCampaignRequest>) -> Reply<v1::ElectionCampaignResponse> {
         self.serve("campaign", async || {
             let request = request.into_inner();
             let claim = self.wait(request.name, request.session_id, request.suffix, request.value).await?;
@@ -26,14 +24,11 @@ impl Election for Member {
     async fn await_successor(
         &self,
         _: Request<v1::ElectionAwaitSuccessorRequest>,
-    ) -> Result<Response<v1::ElectionAwaitSuccessorResponse>, Status> {
+    ) -> Reply<v1::ElectionAwaitSuccessorResponse> {
         not_implemented()
     }
 
-    async fn proclaim(
-        &self,
-        request: Request<v1::ElectionProclaimRequest>,
-    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+    async fn proclaim(&self, request: Request<v1::ElectionProclaimRequest>) -> Reply<v1::ElectionProclaimResponse> {
         self.serve("proclaim", async || {
             let request = request.into_inner();
             match self.cluster.proclaim(&request.name, request.token, &request.value) {
@@ -44,33 +39,21 @@ impl Election for Member {
         .await
     }
 
-    async fn proclaim_once(
-        &self,
-        _: Request<v1::ElectionProclaimOnceRequest>,
-    ) -> Result<Response<v1::ElectionProclaimResponse>, Status> {
+    async fn proclaim_once(&self, _: Request<v1::ElectionProclaimOnceRequest>) -> Reply<v1::ElectionProclaimResponse> {
         not_implemented()
     }
 
-    async fn resign(
-        &self,
-        _: Request<v1::ElectionResignRequest>,
-    ) -> Result<Response<v1::ElectionResignResponse>, Status> {
+    async fn resign(&self, _: Request<v1::ElectionResignRequest>) -> Reply<v1::ElectionResignResponse> {
         not_implemented()
     }
 
-    async fn leader(
-        &self,
-        request: Request<v1::ElectionLeaderRequest>,
-    ) -> Result<Response<v1::ElectionLeaderResponse>, Status> {
+    async fn leader(&self, request: Request<v1::ElectionLeaderRequest>) -> Reply<v1::ElectionLeaderResponse> {
         self.serve("leader", async || Ok(self.leader(&request.get_ref().name))).await
     }
 
     type ObserveStream = Boxed<v1::ElectionLeaderResponse>;
 
-    async fn observe(
-        &self,
-        request: Request<v1::ElectionObserveRequest>,
-    ) -> Result<Response<Self::ObserveStream>, Status> {
+    async fn observe(&self, request: Request<v1::ElectionObserveRequest>) -> Reply<Self::ObserveStream> {
         self.serve("observe", async || {
             let member = self.clone();
             let name = request.into_inner().name;

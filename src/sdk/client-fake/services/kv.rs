@@ -2,13 +2,14 @@
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::kv_server::Kv;
-use tonic::{Request, Response, Status};
+use tonic::Request;
 
+use super::member::Reply;
 use super::{Member, not_implemented};
 
 #[tonic::async_trait]
 impl Kv for Member {
-    async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
+    async fn range(&self, request: Request<v1::RangeRequest>) -> Reply<v1::RangeResponse> {
         if request.get_ref().revision != 0 {
             return not_implemented();
         }
@@ -19,7 +20,7 @@ impl Kv for Member {
         .await
     }
 
-    async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::PutResponse>, Status> {
+    async fn put(&self, request: Request<v1::PutRequest>) -> Reply<v1::PutResponse> {
         self.serve("put", async || {
             let put = request.into_inner();
             let revision = self.cluster.put(&put.key, &put.value, put.request_id);
@@ -29,37 +30,31 @@ impl Kv for Member {
         .await
     }
 
-    async fn delete(&self, _: Request<v1::DeleteRequest>) -> Result<Response<v1::DeleteResponse>, Status> {
+    async fn delete(&self, _: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         not_implemented()
     }
 
-    async fn txn(&self, _: Request<v1::TxnRequest>) -> Result<Response<v1::TxnResponse>, Status> {
+    async fn txn(&self, _: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         not_implemented()
     }
 
-    async fn compact(&self, _: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
+    async fn compact(&self, _: Request<v1::CompactRequest>) -> Reply<v1::CompactResponse> {
         not_implemented()
     }
 
-    async fn advance(&self, _: Request<v1::AdvanceRequest>) -> Result<Response<v1::AdvanceResponse>, Status> {
+    async fn advance(&self, _: Request<v1::AdvanceRequest>) -> Reply<v1::AdvanceResponse> {
         not_implemented()
     }
 
-    async fn import_nodes(
-        &self,
-        _: Request<v1::ImportNodesRequest>,
-    ) -> Result<Response<v1::ImportNodesResponse>, Status> {
+    async fn import_nodes(&self, _: Request<v1::ImportNodesRequest>) -> Reply<v1::ImportNodesResponse> {
         not_implemented()
     }
 
-    async fn set_node_acl(
-        &self,
-        _: Request<v1::SetNodeAclRequest>,
-    ) -> Result<Response<v1::SetNodeAclResponse>, Status> {
+    async fn set_node_acl(&self, _: Request<v1::SetNodeAclRequest>) -> Reply<v1::SetNodeAclResponse> {
         not_implemented()
     }
 
-    async fn history(&self, _: Request<v1::HistoryRequest>) -> Result<Response<v1::HistoryResponse>, Status> {
+    async fn history(&self, _: Request<v1::HistoryRequest>) -> Reply<v1::HistoryResponse> {
         not_implemented()
     }
 }

@@ -4,17 +4,15 @@ use std::time::Duration;
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::lock_server::Lock;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Code, Request};
 
+use super::member::Reply;
 use super::{Member, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]
 impl Lock for Member {
-    async fn acquire(
-        &self,
-        request: Request<v1::LockAcquireRequest>,
-    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+    async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         self.serve("acquire", async || {
             let request = request.into_inner();
             let wait = self.wait(request.name, request.session_id, request.suffix, request.value);
@@ -29,10 +27,7 @@ impl Lock for Member {
         .await
     }
 
-    async fn try_acquire(
-        &self,
-        request: Request<v1::LockTryAcquireRequest>,
-    ) -> Result<Response<v1::LockAcquireResponse>, Status> {
+    async fn try_acquire(&self, request: Request<v1::LockTryAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         self.serve("try_acquire", async || {
             let request = request.into_inner();
             if !self.cluster.queue(&request.name).is_empty() {
@@ -44,17 +39,11 @@ impl Lock for Member {
         .await
     }
 
-    async fn acquire_all(
-        &self,
-        _: Request<v1::LockAcquireAllRequest>,
-    ) -> Result<Response<v1::LockAcquireAllResponse>, Status> {
+    async fn acquire_all(&self, _: Request<v1::LockAcquireAllRequest>) -> Reply<v1::LockAcquireAllResponse> {
         not_implemented()
     }
 
-    async fn release(
-        &self,
-        request: Request<v1::LockReleaseRequest>,
-    ) -> Result<Response<v1::LockReleaseResponse>, Status> {
+    async fn release(&self, request: Request<v1::LockReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         self.serve("release", async || {
             let request = request.into_inner();
             let claim = self.cluster.release(&request.name, |claim| match request.token {
@@ -69,10 +58,7 @@ impl Lock for Member {
         .await
     }
 
-    async fn validate(
-        &self,
-        request: Request<v1::LockValidateRequest>,
-    ) -> Result<Response<v1::LockValidateResponse>, Status> {
+    async fn validate(&self, request: Request<v1::LockValidateRequest>) -> Reply<v1::LockValidateResponse> {
         self.serve("validate", async || {
             let queue = self.cluster.queue(&request.get_ref().name);
             let current_token = queue.first().map(|claim| claim.token).unwrap_or_default();
@@ -85,21 +71,15 @@ impl Lock for Member {
         .await
     }
 
-    async fn describe(
-        &self,
-        _: Request<v1::LockDescribeRequest>,
-    ) -> Result<Response<v1::LockDescribeResponse>, Status> {
+    async fn describe(&self, _: Request<v1::LockDescribeRequest>) -> Reply<v1::LockDescribeResponse> {
         not_implemented()
     }
 
-    async fn list(&self, _: Request<v1::LockListRequest>) -> Result<Response<v1::LockListResponse>, Status> {
+    async fn list(&self, _: Request<v1::LockListRequest>) -> Reply<v1::LockListResponse> {
         not_implemented()
     }
 
-    async fn force_release(
-        &self,
-        request: Request<v1::LockForceReleaseRequest>,
-    ) -> Result<Response<v1::LockReleaseResponse>, Status> {
+    async fn force_release(&self, request: Request<v1::LockForceReleaseRequest>) -> Reply<v1::LockReleaseResponse> {
         self.serve("force_release", async || {
             let request = request.into_inner();
             let claim = self.cluster.release(&request.name, |claim| claim.token == request.token);
@@ -111,10 +91,7 @@ impl Lock for Member {
         .await
     }
 
-    async fn set_permits(
-        &self,
-        _: Request<v1::LockSetPermitsRequest>,
-    ) -> Result<Response<v1::LockSetPermitsResponse>, Status> {
+    async fn set_permits(&self, _: Request<v1::LockSetPermitsRequest>) -> Reply<v1::LockSetPermitsResponse> {
         not_implemented()
     }
 }

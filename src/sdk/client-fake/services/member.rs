@@ -18,11 +18,7 @@ pub struct Member {
 
 impl Member {
     /// Runs a call, or injects the script's next fault.
-    pub async fn serve<A>(
-        &self,
-        call: &'static str,
-        done: impl AsyncFnOnce() -> Result<A, Status>,
-    ) -> Result<Response<A>, Status> {
+    pub async fn serve<A>(&self, call: &'static str, done: impl AsyncFnOnce() -> Result<A, Status>) -> Reply<A> {
         match self.script.next(call) {
             None => done().await.map(Response::new),
             Some(Fault::Refuse(status)) => Err(status),
@@ -70,8 +66,11 @@ impl Member {
     }
 }
 
-pub fn not_implemented<A>() -> Result<Response<A>, Status> {
+pub fn not_implemented<A>() -> Reply<A> {
     Err(Status::unimplemented("the fake cluster doesn't implement this call"))
 }
 
 pub type Boxed<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+/// The outcome of a gRPC call.
+pub type Reply<T> = Result<Response<T>, Status>;

@@ -3,16 +3,14 @@
 use ringfence_proto::v1;
 use ringfence_proto::v1::session_server::Session;
 use tokio_stream::StreamExt as _;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Streaming};
 
+use super::member::Reply;
 use super::{Boxed, Member, not_implemented};
 
 #[tonic::async_trait]
 impl Session for Member {
-    async fn open(
-        &self,
-        request: Request<v1::SessionOpenRequest>,
-    ) -> Result<Response<v1::SessionOpenResponse>, Status> {
+    async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         self.serve("open", async || {
             let v1::SessionOpenRequest { ttl_ms, claim, .. } = request.into_inner();
             let is_taken = self.cluster.takes_first_claims.load(std::sync::atomic::Ordering::Relaxed);
@@ -38,10 +36,7 @@ impl Session for Member {
 
     /// For injected faults and call counts, each message on the stream counts as one call named
     /// "renew".
-    async fn renew(
-        &self,
-        request: Request<Streaming<v1::SessionRenewRequest>>,
-    ) -> Result<Response<Self::RenewStream>, Status> {
+    async fn renew(&self, request: Request<Streaming<v1::SessionRenewRequest>>) -> Reply<Self::RenewStream> {
         let member = self.clone();
         let answers = request.into_inner().then(move |message| {
             let member = member.clone();
@@ -65,17 +60,11 @@ impl Session for Member {
         Ok(Response::new(Box::pin(answers)))
     }
 
-    async fn renew_once(
-        &self,
-        _: Request<v1::SessionRenewRequest>,
-    ) -> Result<Response<v1::SessionRenewResponse>, Status> {
+    async fn renew_once(&self, _: Request<v1::SessionRenewRequest>) -> Reply<v1::SessionRenewResponse> {
         not_implemented()
     }
 
-    async fn close(
-        &self,
-        request: Request<v1::SessionCloseRequest>,
-    ) -> Result<Response<v1::SessionCloseResponse>, Status> {
+    async fn close(&self, request: Request<v1::SessionCloseRequest>) -> Reply<v1::SessionCloseResponse> {
         self.serve("close", async || {
             let deleted = self.cluster.close(request.get_ref().session_id)?;
             Ok(v1::SessionCloseResponse { header: self.header(), deleted })
@@ -83,14 +72,11 @@ impl Session for Member {
         .await
     }
 
-    async fn describe(
-        &self,
-        _: Request<v1::SessionDescribeRequest>,
-    ) -> Result<Response<v1::SessionDescribeResponse>, Status> {
+    async fn describe(&self, _: Request<v1::SessionDescribeRequest>) -> Reply<v1::SessionDescribeResponse> {
         not_implemented()
     }
 
-    async fn list(&self, _: Request<v1::SessionListRequest>) -> Result<Response<v1::SessionListResponse>, Status> {
+    async fn list(&self, _: Request<v1::SessionListRequest>) -> Reply<v1::SessionListResponse> {
         not_implemented()
     }
 }

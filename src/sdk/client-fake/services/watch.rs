@@ -7,6 +7,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::member::Reply;
 use super::{Boxed, Member};
 use crate::Fault;
 
@@ -16,10 +17,7 @@ impl Watch for Member {
 
     /// Each outgoing message counts as one call named "watch". A fault injected into such a call
     /// breaks the stream, or makes the stream hang.
-    async fn watch(
-        &self,
-        request: Request<Streaming<v1::WatchRequest>>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
+    async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Self::WatchStream> {
         let member = self.clone();
         let mut requests = request.into_inner();
         let (messages, receiver) = mpsc::channel(16);
