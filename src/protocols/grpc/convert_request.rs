@@ -20,6 +20,7 @@ use ringfence_service::{Freshness, Underway};
 use tonic::{Request, Status};
 
 use super::errors::{invalid, refused};
+use crate::errors::limit_exceeded;
 
 /// The longest wait that a request may ask for: one day. A wait of 0 means no limit.
 pub const WAIT_MS_MAX: u64 = limits::TTL_MS_MAX;
@@ -47,10 +48,7 @@ pub fn underway<T>(request: &Request<T>) -> Option<Underway> {
 /// # Errors
 /// INVALID_ARGUMENT for 0, and for an id that doesn't fit into 63 bits.
 pub fn session_id(id: u64) -> Result<SessionId, Status> {
-    match id {
-        0 => Err(invalid("session_id is required")),
-        _ => some_session_id(id),
-    }
+    session_id_or_none(id)?.ok_or_else(|| invalid("session_id is required"))
 }
 
 /// Converts an optional session id; 0 means none.
@@ -58,17 +56,10 @@ pub fn session_id(id: u64) -> Result<SessionId, Status> {
 /// # Errors
 /// INVALID_ARGUMENT for an id that doesn't fit into 63 bits.
 pub fn session_id_or_none(id: u64) -> Result<Option<SessionId>, Status> {
-    match id {
-        0 => Ok(None),
-        _ => some_session_id(id).map(Some),
-    }
-}
-
-fn some_session_id(id: u64) -> Result<SessionId, Status> {
     if id > i64::MAX as u64 {
         return Err(invalid(format!("session_id {id} is invalid: ids are 1 to 2^63 - 1")));
     }
-    Ok(SessionId(id))
+    Ok((id != 0).then_some(SessionId(id)))
 }
 
 /// Converts the request id by which retries of a write are recognized, if the client gave one.
@@ -95,11 +86,9 @@ pub fn mode(mode: i32, permits: u32) -> Result<Mode, Status> {
         (v1::LockMode::Exclusive, 0) => Ok(Mode::Exclusive),
         (v1::LockMode::Shared, 0) => Ok(Mode::Shared),
         (v1::LockMode::Semaphore, 0) => Err(invalid("permits must be at least 1 for a semaphore")),
-        (v1::LockMode::Semaphore, permits) if permits > limits::PERMITS_MAX => Err(refused(Refusal::LimitExceeded {
-            what: "number of permits".to_owned(),
-            limit: limits::PERMITS_MAX.into(),
-            actual: permits.into(),
-        })),
+        (v1::LockMode::Semaphore, permits) if permits > limits::PERMITS_MAX => {
+            Err(limit_exceeded("number of permits", limits::PERMITS_MAX as usize, permits as usize))
+        }
         (v1::LockMode::Semaphore, permits) => Ok(Mode::Semaphore(permits)),
         _ => Err(invalid("permits must be 0 except for a semaphore")),
     }
@@ -112,9 +101,7 @@ pub fn mode(mode: i32, permits: u32) -> Result<Mode, Status> {
 pub fn page(limit: u32, most: usize) -> Result<usize, Status> {
     match limit as usize {
         0 => Ok(most),
-        limit if limit > most => {
-            Err(refused(Refusal::LimitExceeded { what: "limit".to_owned(), limit: most as u64, actual: limit as u64 }))
-        }
+        limit if limit > most => Err(limit_exceeded("limit", most, limit)),
         limit => Ok(limit),
     }
 }
@@ -279,8 +266,7 @@ pub fn txn(request: v1::TxnRequest) -> Result<Txn, Status> {
         ("number of operations in else", request.r#else.len()),
     ] {
         if count > limits::TXN_OPS_MAX {
-            let (limit, actual) = (limits::TXN_OPS_MAX as u64, count as u64);
-            return Err(refused(Refusal::LimitExceeded { what: what.to_owned(), limit, actual }));
+            return Err(limit_exceeded(what, limits::TXN_OPS_MAX, count));
         }
     }
     Ok(Txn {

@@ -54,14 +54,6 @@ impl Fault {
         self
     }
 
-    /// Adds the leader's client address, where one is known.
-    pub fn with_leader(self, address: Option<&str>) -> Self {
-        match address {
-            Some(address) => self.with("leader", address),
-            None => self,
-        }
-    }
-
     /// Builds the status.
     pub fn status(mut self) -> Status {
         ringfence_metrics::refused(self.reason);
@@ -86,12 +78,6 @@ impl Fault {
 
 fn forbid_retries(status: &mut Status) {
     status.metadata_mut().insert(PUSHBACK, MetadataValue::from_static("-1"));
-}
-
-impl From<Fault> for Status {
-    fn from(fault: Fault) -> Self {
-        fault.status()
-    }
 }
 
 /// The status of a refusal. An unknown session maps to FAILED_PRECONDITION. If the call is about
@@ -168,6 +154,11 @@ fn kind(refusal: &Refusal) -> (Code, &'static str) {
 /// The status of an invalid argument that has no refusal of its own.
 pub fn invalid(message: impl Into<String>) -> Status {
     refused(Refusal::InvalidArgument(message.into()))
+}
+
+/// The status of a request that exceeds a limit.
+pub fn limit_exceeded(what: &str, limit: usize, actual: usize) -> Status {
+    refused(Refusal::LimitExceeded { what: what.to_owned(), limit: limit as u64, actual: actual as u64 })
 }
 
 /// The status when no leader was found in time. Nothing was applied, so the client may retry.
@@ -260,7 +251,7 @@ pub fn status(error: ServiceError) -> Status {
         ServiceError::Full { limit, actual, .. } => state_full(message, limit, actual),
         ServiceError::WaitTimeout => Fault::new(Code::DeadlineExceeded, "WAIT_TIMEOUT", message).status(),
         ServiceError::ClaimLost => Fault::new(Code::Aborted, "CLAIM_LOST", message).status(),
-        ServiceError::UnexpectedReply => unexpected_reply(),
+        ServiceError::UnexpectedReply => Fault::new(Code::Internal, "INTERNAL", message).status(),
     }
 }
 
@@ -312,10 +303,4 @@ pub fn backup_too_slow(patience: Duration) -> Status {
 /// The status of a backup that failed for lack of memory, or because of a bug.
 pub fn backup_failed(message: &str) -> Status {
     Fault::new(Code::Internal, "INTERNAL", format!("the backup can't be written: {message}")).status()
-}
-
-/// The status when the state's reply doesn't match the request. That is a bug, which is reported
-/// instead of causing a panic.
-pub fn unexpected_reply() -> Status {
-    Fault::new(Code::Internal, "INTERNAL", ServiceError::UnexpectedReply.to_string()).status()
 }

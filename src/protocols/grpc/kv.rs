@@ -16,7 +16,7 @@ use crate::{
     answer_size::{fit_txn, respond},
     convert::{header, key_value, range_response, response_header, txn_response},
     convert_request::{self, freshness, page, request_id, underway},
-    errors::{Reply, invalid, refused, status},
+    errors::{Reply, invalid, limit_exceeded, refused, status},
     nodes,
 };
 
@@ -145,9 +145,5 @@ fn check_key(key: &[u8]) -> Result<(), Status> {
 }
 
 fn too_long(key: &[u8]) -> Status {
-    refused(Refusal::LimitExceeded {
-        what: "key bytes".to_owned(),
-        limit: limits::key_bytes_max(key) as u64,
-        actual: key.len() as u64,
-    })
+    limit_exceeded("key bytes", limits::key_bytes_max(key), key.len())
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr};
 
 use bytes::Bytes;
 use ringfence_core::{
-    Refusal, Span, State,
+    Span, State,
     limits::TREE_OPS_MAX,
     tree::{
         Acl, AclEntry, Action, Failure, Identity, Imported, Lifetime, Node, NodeCount, NodeError, NodeView, ROOT_KEY,
@@ -19,7 +19,7 @@ use tonic::Status;
 use crate::{
     convert::header,
     convert_request::session_id_or_none,
-    errors::{invalid, refused, status},
+    errors::{invalid, limit_exceeded, refused, status},
 };
 
 /// Clients must not write this node, since Curator interprets its data as the list of servers.
@@ -115,8 +115,7 @@ pub async fn import(service: &Service, request: v1::ImportNodesRequest) -> Resul
 
 fn check(nodes: &[v1::ImportedNode]) -> Result<(), Status> {
     if nodes.len() > TREE_OPS_MAX {
-        let (limit, actual) = (TREE_OPS_MAX as u64, nodes.len() as u64);
-        return Err(refused(Refusal::LimitExceeded { what: "operations on nodes".to_owned(), limit, actual }));
+        return Err(limit_exceeded("operations on nodes", TREE_OPS_MAX, nodes.len()));
     }
     let mut paths = BTreeSet::new();
     if !nodes.iter().all(|node| paths.insert(&node.path)) {

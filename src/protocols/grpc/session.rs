@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::{
     convert::{self, header, response_header, session_info},
     convert_request::{freshness, mode, page, session_id, underway},
-    errors::{Reply, refused, refused_subject, requests_ended, status, stopping},
+    errors::{Reply, limit_exceeded, refused_subject, requests_ended, status, stopping},
 };
 
 /// Maximum number of sessions in one response. Also the maximum number of keys listed for one
@@ -167,11 +167,7 @@ async fn renewals(
 async fn renew(service: &Service, message: v1::SessionRenewRequest) -> Renewal {
     let v1::SessionRenewRequest { session_ids, request } = message;
     if session_ids.len() > IDS_PER_MESSAGE_MAX {
-        return Err(refused(ringfence_core::Refusal::LimitExceeded {
-            what: "sessions of a renewal".to_owned(),
-            limit: IDS_PER_MESSAGE_MAX as u64,
-            actual: session_ids.len() as u64,
-        }));
+        return Err(limit_exceeded("sessions of a renewal", IDS_PER_MESSAGE_MAX, session_ids.len()));
     }
     let ids = session_ids.iter().map(|&id| session_id(id)).collect::<Result<Vec<_>, _>>()?;
     let renewed = service.renew(ids).await.map_err(status)?;

@@ -9,35 +9,23 @@ use std::pin::Pin;
 
 use crate::errors::Reply;
 use futures::{Stream, StreamExt};
-use ringfence_proto::v1;
 use ringfence_replica::Stopping;
 use ringfence_service::readiness::Readiness;
 use tokio::sync::watch;
 use tokio_stream::wrappers::WatchStream;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
-    self, HealthCheckRequest, HealthCheckResponse,
+    HealthCheckRequest, HealthCheckResponse,
     health_check_response::ServingStatus,
     health_server::{Health, HealthServer},
 };
-use tonic_reflection::pb as reflection;
 
-/// The names that health checks accept: the empty name for the whole server, and the name of each
-/// service.
-const NAMES: [&str; 12] = [
-    "",
-    v1::access_server::SERVICE_NAME,
-    v1::kv_server::SERVICE_NAME,
-    v1::session_server::SERVICE_NAME,
-    v1::lock_server::SERVICE_NAME,
-    v1::election_server::SERVICE_NAME,
-    v1::watch_server::SERVICE_NAME,
-    v1::pipeline_server::SERVICE_NAME,
-    v1::cluster_server::SERVICE_NAME,
-    pb::health_server::SERVICE_NAME,
-    reflection::v1::server_reflection_server::SERVICE_NAME,
-    reflection::v1alpha::server_reflection_server::SERVICE_NAME,
-];
+use super::reflection::{REFLECTION_SERVICES, SERVICES};
+
+/// Whether health checks accept a name: the empty name for the whole server, or a service's name.
+fn is_served(name: &str) -> bool {
+    name.is_empty() || SERVICES.contains(&name) || REFLECTION_SERVICES.contains(&name)
+}
 
 /// Answers health checks.
 pub struct Reports {
@@ -81,7 +69,7 @@ impl Health for Reports {
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Reply<HealthCheckResponse> {
         let name = request.into_inner().service;
-        if !NAMES.contains(&&*name) {
+        if !is_served(&name) {
             // Don't quote the name: it may have any length, and a status must fit into the response
             // headers.
             return Err(Status::not_found("no service of this name is served here"));
@@ -91,7 +79,7 @@ impl Health for Reports {
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Reply<Self::WatchStream> {
         let reported = WatchStream::new(self.status.clone());
-        if NAMES.contains(&&*request.into_inner().service) {
+        if is_served(&request.into_inner().service) {
             return Ok(Response::new(Box::pin(reported.map(|status| Ok(response(status))))));
         }
         // The set of services never changes, so the stream stays silent until the server stops.

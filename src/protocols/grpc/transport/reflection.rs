@@ -12,7 +12,7 @@ use tower::{Service, service_fn};
 
 /// The services that reflection lists. The descriptors also contain services that this port doesn't
 /// serve.
-const SERVICES: [&str; 9] = [
+pub const SERVICES: [&str; 9] = [
     "ringfence.v1.Access",
     "ringfence.v1.Kv",
     "ringfence.v1.Session",
@@ -24,13 +24,16 @@ const SERVICES: [&str; 9] = [
     "grpc.health.v1.Health",
 ];
 
+/// The two versions of reflection itself.
+pub const REFLECTION_SERVICES: [&str; 2] = [present::SERVICE_NAME, former::SERVICE_NAME];
+
 /// Adds the reflection service. It is built on first use, because the decoded descriptors take a
 /// MiB, and few servers ever get a reflection request.
 pub fn add(routes: Routes) -> Routes {
     let made = Arc::new(OnceLock::new());
     let late = service_fn(move |request| made.get_or_init(reflection).clone().call(request));
     let add = |router: axum::Router, name| router.route_service(&format!("/{name}/{{*method}}"), late.clone());
-    [present::SERVICE_NAME, former::SERVICE_NAME].into_iter().fold(routes.into_axum_router(), add).into()
+    REFLECTION_SERVICES.into_iter().fold(routes.into_axum_router(), add).into()
 }
 
 /// Builds both versions of the service. If the compiled-in descriptors can't be decoded, reflection
