@@ -22,7 +22,7 @@ fn text(bytes: &[u8]) -> (Text, Text) {
 }
 
 /// The name of a key.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct KeyName {
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Text,
@@ -100,10 +100,8 @@ impl Key {
 /// A claim of a lock or an election.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct Claim {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name: Text,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    name_base64: Text,
+    #[serde(flatten)]
+    name: Name,
     /// The fencing token.
     token: u64,
     session: String,
@@ -120,19 +118,15 @@ pub struct Claim {
     claimed_wall_ms: u64,
     granted_wall_ms: Option<u64>,
     mod_revision: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Text,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_base64: Text,
+    #[serde(flatten)]
+    key: KeyName,
 }
 
 impl From<&ClaimView> for Claim {
     fn from(claim: &ClaimView) -> Self {
-        let ((name, name_base64), (value, value_base64)) = (text(&claim.name), text(&claim.value));
-        let (key, key_base64) = text(&claim.key);
+        let (value, value_base64) = text(&claim.value);
         Self {
-            name,
-            name_base64,
+            name: claim.name.as_ref().into(),
             token: claim.token,
             session: claim.session.to_string(),
             session_owner: claim.session_owner.clone(),
@@ -144,8 +138,7 @@ impl From<&ClaimView> for Claim {
             claimed_wall_ms: claim.claimed_wall_ms,
             granted_wall_ms: (claim.granted_wall_ms > 0).then_some(claim.granted_wall_ms),
             mod_revision: claim.mod_revision,
-            key,
-            key_base64,
+            key: claim.key.as_ref().into(),
         }
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     Answer, Ask, Route,
     ask::{STALE, done},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::{
     Problem,
@@ -24,26 +24,12 @@ const TOKEN_LIFE: Duration = Duration::from_secs(12 * 3600);
 pub const LOGIN_PATH: &str = "/v1/login";
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::POST,
-        path: LOGIN_PATH,
-        about: "Checks a password, and returns a token that lasts 12 hours.",
-        params: &[],
-        headers: &[],
-        takes: Some("The user's name and password."),
-        gives: Gives::Json(schema::<SignedIn>),
-        handler: |ask| Box::pin(login(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/whoami",
-        about: "The caller's name, roles and rights.",
-        params: &[&STALE],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Caller>),
-        handler: |ask| Box::pin(who_am_i(ask)),
-    },
+    Route::new(Method::POST, LOGIN_PATH, Gives::json::<SignedIn>(), |ask| Box::pin(login(ask)))
+        .about("Checks a password, and returns a token that lasts 12 hours.")
+        .takes("The user's name and password."),
+    Route::new(Method::GET, "/v1/whoami", Gives::json::<Caller>(), |ask| Box::pin(who_am_i(ask)))
+        .about("The caller's name, roles and rights.")
+        .params(&[&STALE]),
 ];
 
 #[derive(Deserialize, JsonSchema)]

@@ -11,7 +11,7 @@ use super::{
     Answer, Ask, Route,
     ask::LIMIT,
     params::{Kind, Param},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::browse::{
     events::RecentEvents,
@@ -45,76 +45,27 @@ const EACH: Param = Param::new("limit", "Results of each kind, 5 unless given.",
 const LAST: Param = Param::new("last", "The time to cover, 6h unless given. Members keep 24h.", Kind::Time);
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/browse/locks",
-        about: "Searches locks by name, holder and note, and counts them.",
-        params: &[&QUERY, &PREFIX, &HOST, &SESSION, &ONLY, &SORT, &REVERSE, &OFFSET, &LIMIT],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<FoundLocks>),
-        handler: |ask| Box::pin(find_locks(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/browse/lock",
-        about: "A lock's holders, queue and history.",
-        params: &[&NAME, &LIMIT],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<LockDetails>),
-        handler: |ask| Box::pin(show_lock(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/browse/sessions",
-        about: "Searches sessions by description and id.",
-        params: &[&QUERY, &HOST, &SESSION, &OFFSET, &LIMIT],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<FoundSessions>),
-        handler: |ask| Box::pin(find_sessions(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/browse/keys",
-        about: "One level of keys: folders with counts, and keys with previews.",
-        params: &[&PREFIX, &CLAIMS, &AFTER, &LIMIT],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Listing>),
-        handler: |ask| Box::pin(list_keys(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/search",
-        about: "Finds a few hosts, locks, keys and sessions.",
-        params: &[&QUERY, &EACH],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<SearchResults>),
-        handler: |ask| Box::pin(find_all(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/timeline",
-        about: "The load, the members' states and the changes of leader.",
-        params: &[&LAST],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Timeline>),
-        handler: |ask| Box::pin(timeline(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/events",
-        about: "Changes of members and leaders, forced releases and expired holds.",
-        params: &[&OFFSET, &LIMIT],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<RecentEvents>),
-        handler: |ask| Box::pin(events(ask)),
-    },
+    Route::new(Method::GET, "/v1/browse/locks", Gives::json::<FoundLocks>(), |ask| Box::pin(find_locks(ask)))
+        .about("Searches locks by name, holder and note, and counts them.")
+        .params(&[&QUERY, &PREFIX, &HOST, &SESSION, &ONLY, &SORT, &REVERSE, &OFFSET, &LIMIT]),
+    Route::new(Method::GET, "/v1/browse/lock", Gives::json::<LockDetails>(), |ask| Box::pin(show_lock(ask)))
+        .about("A lock's holders, queue and history.")
+        .params(&[&NAME, &LIMIT]),
+    Route::new(Method::GET, "/v1/browse/sessions", Gives::json::<FoundSessions>(), |ask| Box::pin(find_sessions(ask)))
+        .about("Searches sessions by description and id.")
+        .params(&[&QUERY, &HOST, &SESSION, &OFFSET, &LIMIT]),
+    Route::new(Method::GET, "/v1/browse/keys", Gives::json::<Listing>(), |ask| Box::pin(list_keys(ask)))
+        .about("One level of keys: folders with counts, and keys with previews.")
+        .params(&[&PREFIX, &CLAIMS, &AFTER, &LIMIT]),
+    Route::new(Method::GET, "/v1/search", Gives::json::<SearchResults>(), |ask| Box::pin(find_all(ask)))
+        .about("Finds a few hosts, locks, keys and sessions.")
+        .params(&[&QUERY, &EACH]),
+    Route::new(Method::GET, "/v1/timeline", Gives::json::<Timeline>(), |ask| Box::pin(timeline(ask)))
+        .about("The load, the members' states and the changes of leader.")
+        .params(&[&LAST]),
+    Route::new(Method::GET, "/v1/events", Gives::json::<RecentEvents>(), |ask| Box::pin(events(ask)))
+        .about("Changes of members and leaders, forced releases and expired holds.")
+        .params(&[&OFFSET, &LIMIT]),
 ];
 
 #[derive(Serialize, JsonSchema)]

@@ -10,7 +10,7 @@ use super::{
     ask::done,
     locks::REASON,
     params::{Kind, Param},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::{neighbours::PULSE_PATH, overview, shapes::Cluster};
 
@@ -18,46 +18,15 @@ const NODE: Param =
     Param::new("node", "The new leader; the most up-to-date voter unless given.", Kind::Number(1, i64::MAX as u64));
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/cluster",
-        about: "Each member's status.",
-        params: &[],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Cluster>),
-        handler: |ask| Box::pin(status(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/cluster/leader",
-        about: "Hands leadership to another member.",
-        params: &[&NODE, &REASON],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Leads>),
-        handler: |ask| Box::pin(transfer(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: PULSE_PATH,
-        about: "A liveness check that the other members' web pages may call.",
-        params: &[],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Pulse>),
-        handler: |ask| Box::pin(pulse(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/overview",
-        about: "Current problems with advice; the members, counts, longest waits and rates.",
-        params: &[],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<overview::View>),
-        handler: |ask| Box::pin(overview(ask)),
-    },
+    Route::new(Method::GET, "/v1/cluster", Gives::json::<Cluster>(), |ask| Box::pin(status(ask)))
+        .about("Each member's status."),
+    Route::new(Method::POST, "/v1/cluster/leader", Gives::json::<Leads>(), |ask| Box::pin(transfer(ask)))
+        .about("Hands leadership to another member.")
+        .params(&[&NODE, &REASON]),
+    Route::new(Method::GET, PULSE_PATH, Gives::json::<Pulse>(), |ask| Box::pin(pulse(ask)))
+        .about("A liveness check that the other members' web pages may call."),
+    Route::new(Method::GET, "/v1/overview", Gives::json::<overview::View>(), |ask| Box::pin(overview(ask)))
+        .about("Current problems with advice; the members, counts, longest waits and rates."),
 ];
 
 #[derive(Serialize, JsonSchema)]

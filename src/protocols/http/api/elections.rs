@@ -15,7 +15,7 @@ use super::{
     events,
     hold::{self, MAX_HOLD, OWNER, PRIORITY, TTL, WAIT, YIELD_AFTER},
     params::{Kind, Param},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::shapes::{Claim, Name};
 
@@ -25,29 +25,13 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 const WATCH: Param = Param::new("watch", "Server-sent events: the leader now, and each later one.", Kind::Flag);
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/elections/{name}",
-        about: "The leader and its value.",
-        params: &[&STALE, &MIN_REVISION, &WATCH],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Leader>),
-        handler: |ask| Box::pin(leader(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/elections/{name}/hold",
-        about: "Waits to lead, and leads as long as the request lasts. Each line is the fencing token.",
-        params: &[&TTL, &WAIT, &OWNER, &MAX_HOLD, &PRIORITY, &YIELD_AFTER],
-        headers: &[],
-        takes: Some("The leader's value, such as its address."),
-        gives: Gives::Lines,
-        handler: |ask| {
-            ask.service.note_election(&ask.name);
-            Box::pin(hold::hold(ask))
-        },
-    },
+    Route::new(Method::GET, "/v1/elections/{name}", Gives::json::<Leader>(), |ask| Box::pin(leader(ask)))
+        .about("The leader and its value.")
+        .params(&[&STALE, &MIN_REVISION, &WATCH]),
+    Route::new(Method::POST, "/v1/elections/{name}/hold", Gives::Lines, |ask| Box::pin(campaign(ask)))
+        .about("Waits to lead, and leads as long as the request lasts. Each line is the fencing token.")
+        .params(&[&TTL, &WAIT, &OWNER, &MAX_HOLD, &PRIORITY, &YIELD_AFTER])
+        .takes("The leader's value, such as its address."),
 ];
 
 /// An election.
@@ -83,4 +67,9 @@ async fn observe(ask: Ask) -> Answer {
         events::message(&mut text, &leader.revision, &leader);
         Some((text.into(), (leaders, name)))
     })))
+}
+
+async fn campaign(ask: Ask) -> Answer {
+    ask.service.note_election(&ask.name);
+    hold::hold(ask).await
 }

@@ -55,51 +55,26 @@ const MATCHES_NOT: Param = Param::new(
 );
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/kv/{key}",
-        about: "A key's value. If `Accept` allows no type that fits the value, the key with its metadata as JSON.",
-        params: &[&REVISION, &HISTORY, &LIMIT, &STALE, &MIN_REVISION, &WATCH, &FROM, &SNAPSHOT, &PREV],
-        headers: &[&LAST_EVENT_ID],
-        takes: None,
-        gives: Gives::Value(schema::<Found>),
-        handler: |ask| Box::pin(get(ask)),
-    },
-    Route {
-        method: Method::PUT,
-        path: "/v1/kv/{key}",
-        about: "Writes a key; the body is its value, as it is.",
-        params: &[&SESSION, &HOLDS],
-        headers: &[&MATCHES, &MATCHES_NOT],
-        takes: Some("The value."),
-        gives: Gives::Json(schema::<Written>),
-        handler: |ask| Box::pin(put(ask)),
-    },
-    Route {
-        method: Method::DELETE,
-        path: "/v1/kv/{key}",
-        about: "Deletes a key. A missing key is not an error.",
-        params: &[&HOLDS],
-        headers: &[&MATCHES, &MATCHES_NOT],
-        takes: None,
-        gives: Gives::Json(schema::<Deleted>),
-        handler: |ask| Box::pin(delete(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/kv/{prefix}/",
-        about: "The keys below a path, page by page.",
-        params: &[&LIMIT, &AFTER, &KEYS_ONLY, &REVISION, &STALE, &MIN_REVISION, &WATCH, &FROM, &SNAPSHOT, &PREV],
-        headers: &[&LAST_EVENT_ID],
-        takes: None,
-        gives: Gives::Json(schema::<Keys>),
-        handler: |ask| Box::pin(list(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/kv",
-        about: "All keys, page by page.",
-        params: &[
+    Route::new(Method::GET, "/v1/kv/{key}", Gives::Value(schema::<Found>), |ask| Box::pin(get(ask)))
+        .about("A key's value. If `Accept` allows no type that fits the value, the key with its metadata as JSON.")
+        .params(&[&REVISION, &HISTORY, &LIMIT, &STALE, &MIN_REVISION, &WATCH, &FROM, &SNAPSHOT, &PREV])
+        .headers(&[&LAST_EVENT_ID]),
+    Route::new(Method::PUT, "/v1/kv/{key}", Gives::json::<Written>(), |ask| Box::pin(put(ask)))
+        .about("Writes a key; the body is its value, as it is.")
+        .params(&[&SESSION, &HOLDS])
+        .headers(&[&MATCHES, &MATCHES_NOT])
+        .takes("The value."),
+    Route::new(Method::DELETE, "/v1/kv/{key}", Gives::json::<Deleted>(), |ask| Box::pin(delete(ask)))
+        .about("Deletes a key. A missing key is not an error.")
+        .params(&[&HOLDS])
+        .headers(&[&MATCHES, &MATCHES_NOT]),
+    Route::new(Method::GET, "/v1/kv/{prefix}/", Gives::json::<Keys>(), |ask| Box::pin(list(ask)))
+        .about("The keys below a path, page by page.")
+        .params(&[&LIMIT, &AFTER, &KEYS_ONLY, &REVISION, &STALE, &MIN_REVISION, &WATCH, &FROM, &SNAPSHOT, &PREV])
+        .headers(&[&LAST_EVENT_ID]),
+    Route::new(Method::GET, "/v1/kv", Gives::json::<Keys>(), |ask| Box::pin(list(ask)))
+        .about("All keys, page by page.")
+        .params(&[
             &BEGINS,
             &LIMIT,
             &AFTER,
@@ -111,22 +86,11 @@ pub const ROUTES: &[Route] = &[
             &FROM,
             &SNAPSHOT,
             &PREV,
-        ],
-        headers: &[&LAST_EVENT_ID],
-        takes: None,
-        gives: Gives::Json(schema::<Keys>),
-        handler: |ask| Box::pin(list(ask)),
-    },
-    Route {
-        method: Method::DELETE,
-        path: "/v1/kv/{prefix}/",
-        about: "Deletes all keys below a path, in one revision.",
-        params: &[&ALL, &HOLDS],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Deleted>),
-        handler: |ask| Box::pin(delete_all(ask)),
-    },
+        ])
+        .headers(&[&LAST_EVENT_ID]),
+    Route::new(Method::DELETE, "/v1/kv/{prefix}/", Gives::json::<Deleted>(), |ask| Box::pin(delete_all(ask)))
+        .about("Deletes all keys below a path, in one revision.")
+        .params(&[&ALL, &HOLDS]),
 ];
 
 /// A key, and the revision at which it was read.

@@ -20,7 +20,7 @@ use super::{
     ask::{LIMIT, MIN_REVISION, STALE, done},
     hold::{self, AND, AND_SHARED, MAX_HOLD, OWNER, PERMITS, SHARED, TTL, WAIT},
     params::{Kind, Param},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::{
     Problem,
@@ -36,66 +36,26 @@ pub const REASON: Param =
     Param::new("reason", "The reason, for the member's log. A lock's history keeps its first 1024 bytes.", Kind::Text);
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/locks",
-        about: "Locks and elections that have claims, page by page.",
-        params: &[&PREFIX, &AFTER, &LIMIT, &STALE, &MIN_REVISION],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Locks>),
-        handler: |ask| Box::pin(list(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/locks/{name}",
-        about: "A lock's owners and waiters.",
-        params: &[&LIMIT, &STALE, &MIN_REVISION],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Shown>),
-        handler: |ask| Box::pin(show(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/locks/{name}/hold",
-        about: "Takes one or more locks for as long as the request lasts. Each line has their fencing tokens.",
-        params: &[&TTL, &WAIT, &SHARED, &PERMITS, &OWNER, &MAX_HOLD, &AND, &AND_SHARED],
-        headers: &[],
-        takes: Some("A value that others see."),
-        gives: Gives::Lines,
-        handler: |ask| Box::pin(hold::hold(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/locks/{name}/acquire",
-        about: "Takes a lock for a session, waiting if necessary.",
-        params: &[&SESSION, &WAIT, &SHARED, &PERMITS],
-        headers: &[],
-        takes: Some("A value that others see."),
-        gives: Gives::Json(schema::<Claim>),
-        handler: |ask| Box::pin(acquire(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/locks/{name}/release",
-        about: "Releases a session's lock.",
-        params: &[&SESSION, &TOKEN],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Claim>),
-        handler: |ask| Box::pin(release(ask)),
-    },
-    Route {
-        method: Method::DELETE,
-        path: "/v1/locks/{name}",
-        about: "Releases any session's claim, by its token.",
-        params: &[&TOKEN_NEEDED, &REASON],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Claim>),
-        handler: |ask| Box::pin(force_release(ask)),
-    },
+    Route::new(Method::GET, "/v1/locks", Gives::json::<Locks>(), |ask| Box::pin(list(ask)))
+        .about("Locks and elections that have claims, page by page.")
+        .params(&[&PREFIX, &AFTER, &LIMIT, &STALE, &MIN_REVISION]),
+    Route::new(Method::GET, "/v1/locks/{name}", Gives::json::<Shown>(), |ask| Box::pin(show(ask)))
+        .about("A lock's owners and waiters.")
+        .params(&[&LIMIT, &STALE, &MIN_REVISION]),
+    Route::new(Method::POST, "/v1/locks/{name}/hold", Gives::Lines, |ask| Box::pin(hold::hold(ask)))
+        .about("Takes one or more locks for as long as the request lasts. Each line has their fencing tokens.")
+        .params(&[&TTL, &WAIT, &SHARED, &PERMITS, &OWNER, &MAX_HOLD, &AND, &AND_SHARED])
+        .takes("A value that others see."),
+    Route::new(Method::POST, "/v1/locks/{name}/acquire", Gives::json::<Claim>(), |ask| Box::pin(acquire(ask)))
+        .about("Takes a lock for a session, waiting if necessary.")
+        .params(&[&SESSION, &WAIT, &SHARED, &PERMITS])
+        .takes("A value that others see."),
+    Route::new(Method::POST, "/v1/locks/{name}/release", Gives::json::<Claim>(), |ask| Box::pin(release(ask)))
+        .about("Releases a session's lock.")
+        .params(&[&SESSION, &TOKEN]),
+    Route::new(Method::DELETE, "/v1/locks/{name}", Gives::json::<Claim>(), |ask| Box::pin(force_release(ask)))
+        .about("Releases any session's claim, by its token.")
+        .params(&[&TOKEN_NEEDED, &REASON]),
 ];
 
 /// A page of locks.

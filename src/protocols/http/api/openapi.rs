@@ -13,16 +13,9 @@ use super::{
 };
 use crate::problem::{MEDIA_TYPE, Problem};
 
-pub const ROUTES: &[Route] = &[Route {
-    method: Method::GET,
-    path: "/v1/openapi.json",
-    about: "This description.",
-    params: &[],
-    headers: &[],
-    takes: None,
-    gives: Gives::Json(schema::<Map<String, Value>>),
-    handler: |ask| Box::pin(describe(ask)),
-}];
+pub const ROUTES: &[Route] =
+    &[Route::new(Method::GET, "/v1/openapi.json", Gives::json::<Map<String, Value>>(), |ask| Box::pin(describe(ask)))
+        .about("This description.")];
 
 const KNOWN: Param = Param::new(
     "If-None-Match",
@@ -131,6 +124,7 @@ mod tests {
     fn every_route_is_described_once() {
         let described = DESCRIPTION["paths"].as_object().unwrap().values().map(|path| path.as_object().unwrap().len());
         assert_eq!(described.sum::<usize>(), all().count());
+        assert!(all().all(|route| !route.about.is_empty()), "each route needs a summary");
         assert!(DESCRIPTION["components"]["schemas"]["Problem"].is_object());
     }
 }

@@ -25,7 +25,36 @@ pub struct Route {
     /// Describes the response.
     pub gives: Gives,
     /// The function that answers.
-    pub handler: fn(Ask) -> BoxFuture<'static, Answer>,
+    pub handler: Handler,
+}
+
+type Handler = fn(Ask) -> BoxFuture<'static, Answer>;
+
+impl Route {
+    /// A route without parameters, headers or a body. The methods below set the other fields.
+    pub(super) const fn new(method: Method, path: &'static str, gives: Gives, handler: Handler) -> Self {
+        Self { method, path, about: "", params: &[], headers: &[], takes: None, gives, handler }
+    }
+
+    pub(super) const fn about(mut self, summary: &'static str) -> Self {
+        self.about = summary;
+        self
+    }
+
+    pub(super) const fn params(mut self, params: &'static [&'static Param]) -> Self {
+        self.params = params;
+        self
+    }
+
+    pub(super) const fn headers(mut self, headers: &'static [&'static Param]) -> Self {
+        self.headers = headers;
+        self
+    }
+
+    pub(super) const fn takes(mut self, body: &'static str) -> Self {
+        self.takes = Some(body);
+        self
+    }
 }
 
 /// The content of a response.
@@ -36,6 +65,13 @@ pub enum Gives {
     Value(fn(&mut SchemaGenerator) -> Schema),
     /// Lines of text, streamed until the request ends.
     Lines,
+}
+
+impl Gives {
+    /// A `T`, as JSON.
+    pub const fn json<T: JsonSchema>() -> Self {
+        Self::Json(schema::<T>)
+    }
 }
 
 /// Returns the JSON Schema of `T`.

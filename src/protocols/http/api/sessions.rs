@@ -13,7 +13,7 @@ use super::{
     hold::{self, OWNER, TTL},
     locks::REASON,
     params::{Kind, Param},
-    route::{Gives, schema},
+    route::Gives,
 };
 use crate::{
     Problem,
@@ -23,56 +23,20 @@ use crate::{
 const AFTER: Param = Param::new("after", "Only sessions with a greater id.", Kind::Session);
 
 pub const ROUTES: &[Route] = &[
-    Route {
-        method: Method::GET,
-        path: "/v1/sessions",
-        about: "Open sessions, page by page.",
-        params: &[&AFTER, &LIMIT, &STALE, &MIN_REVISION],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Sessions>),
-        handler: |ask| Box::pin(list(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/sessions",
-        about: "Opens a session, which ends unless it is renewed within its TTL.",
-        params: &[&TTL, &OWNER],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Alive>),
-        handler: |ask| Box::pin(open(ask)),
-    },
-    Route {
-        method: Method::GET,
-        path: "/v1/sessions/{session}",
-        about: "A session, with what is bound to it.",
-        params: &[&STALE, &MIN_REVISION],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Shown>),
-        handler: |ask| Box::pin(show(ask)),
-    },
-    Route {
-        method: Method::POST,
-        path: "/v1/sessions/{session}/renew",
-        about: "Renews a session for its whole TTL.",
-        params: &[],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Alive>),
-        handler: |ask| Box::pin(renew(ask)),
-    },
-    Route {
-        method: Method::DELETE,
-        path: "/v1/sessions/{session}",
-        about: "Closes a session, with all keys and claims that are bound to it.",
-        params: &[&REASON],
-        headers: &[],
-        takes: None,
-        gives: Gives::Json(schema::<Closed>),
-        handler: |ask| Box::pin(close(ask)),
-    },
+    Route::new(Method::GET, "/v1/sessions", Gives::json::<Sessions>(), |ask| Box::pin(list(ask)))
+        .about("Open sessions, page by page.")
+        .params(&[&AFTER, &LIMIT, &STALE, &MIN_REVISION]),
+    Route::new(Method::POST, "/v1/sessions", Gives::json::<Alive>(), |ask| Box::pin(open(ask)))
+        .about("Opens a session, which ends unless it is renewed within its TTL.")
+        .params(&[&TTL, &OWNER]),
+    Route::new(Method::GET, "/v1/sessions/{session}", Gives::json::<Shown>(), |ask| Box::pin(show(ask)))
+        .about("A session, with what is bound to it.")
+        .params(&[&STALE, &MIN_REVISION]),
+    Route::new(Method::POST, "/v1/sessions/{session}/renew", Gives::json::<Alive>(), |ask| Box::pin(renew(ask)))
+        .about("Renews a session for its whole TTL."),
+    Route::new(Method::DELETE, "/v1/sessions/{session}", Gives::json::<Closed>(), |ask| Box::pin(close(ask)))
+        .about("Closes a session, with all keys and claims that are bound to it.")
+        .params(&[&REASON]),
 ];
 
 /// A page of sessions.

@@ -11,11 +11,7 @@ use ringfence_service::{Freshness, writes::If};
 use schemars::JsonSchema;
 use serde::{Serialize, de::IgnoredAny};
 
-use super::{
-    Answer, Ask, Route,
-    ask::done,
-    route::{Gives, schema},
-};
+use super::{Answer, Ask, Route, ask::done, route::Gives};
 use crate::{
     Problem,
     sagas::{MARK, Run, run_key, signal_key},
@@ -27,16 +23,10 @@ const DATA_BYTES_MAX: usize = 64 << 10;
 /// waits or ends, so the limit is rarely reached.
 const ATTEMPTS: usize = 100;
 
-pub const ROUTES: &[Route] = &[Route {
-    method: Method::POST,
-    path: "/v1/signals/{signal}",
-    about: "Sends a signal to a run of a saga. The path is SAGA/RUN/STEP. The step may wait already, or later.",
-    params: &[],
-    headers: &[],
-    takes: Some("The step's result as JSON, up to 64 KiB; null if empty."),
-    gives: Gives::Json(schema::<Signalled>),
-    handler: |ask| Box::pin(send(ask)),
-}];
+pub const ROUTES: &[Route] =
+    &[Route::new(Method::POST, "/v1/signals/{signal}", Gives::json::<Signalled>(), |ask| Box::pin(send(ask)))
+        .about("Sends a signal to a run of a saga. The path is SAGA/RUN/STEP. The step may wait already, or later.")
+        .takes("The step's result as JSON, up to 64 KiB; null if empty.")];
 
 /// The response when a signal is stored.
 #[derive(Serialize, JsonSchema)]
