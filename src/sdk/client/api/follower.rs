@@ -20,7 +20,7 @@ use tonic::Status;
 use super::{
     continuity::{Opened, Witness},
     convert::{event, key_value},
-    keys::RangeFields,
+    keys::KeySelector,
     options::WatchOptions,
     types::{EventKind, WatchItem},
 };
@@ -228,7 +228,7 @@ impl Follower {
     }
 
     fn create(&self) -> v1::WatchCreate {
-        let RangeFields { key, range_end, prefix, .. } = self.options.select.clone().into_fields();
+        let KeySelector { key, range_end, prefix, .. } = self.options.select.clone();
         let (start_revision, snapshot) = match self.position {
             Position::From(revision) => (revision, false),
             Position::Start | Position::Snapshot(_) => (0, self.options.snapshot),

@@ -6,9 +6,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use ringfence_proto::v1;
+use ringfence_proto::v1::{self, range_request::Sort};
 
-use super::keys::{KeySelector, RangeFields};
+use super::keys::KeySelector;
 use crate::{
     call::{Freshness, Revision, SessionId},
     session::Session,
@@ -17,16 +17,7 @@ use crate::{
 /// Which keys to read, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GetOptions {
-    pub(crate) select: KeySelector,
-    limit: u32,
-    keys_only: bool,
-    count_only: bool,
-    revision: Revision,
-    freshness: Freshness,
-    descending: bool,
-    sort: SortBy,
-    created: Revisions,
-    modified: Revisions,
+    request: v1::RangeRequest,
 }
 
 /// The sort order of a range read. Ties are ordered by key.
@@ -46,42 +37,26 @@ pub enum SortBy {
     Value,
 }
 
-/// An inclusive range of revisions: the minimum, and an optional maximum.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Revisions(Revision, Option<Revision>);
-
-impl Revisions {
-    fn new(range: impl RangeBounds<Revision>) -> Self {
-        let least = match range.start_bound() {
-            Bound::Unbounded => 0,
-            Bound::Included(least) => *least,
-            Bound::Excluded(below) => below.saturating_add(1),
-        };
-        let greatest = match range.end_bound() {
-            Bound::Unbounded => None,
-            Bound::Included(greatest) => Some(*greatest),
-            // Saturating is safe: `..0` becomes `..=0`, which still matches nothing, because no key
-            // has revision 0.
-            Bound::Excluded(above) => Some(above.saturating_sub(1)),
-        };
-        Self(least, greatest)
-    }
+/// Converts a range of revisions to an inclusive minimum, and an optional inclusive maximum.
+fn bounds(range: impl RangeBounds<Revision>) -> (Revision, Option<Revision>) {
+    let least = match range.start_bound() {
+        Bound::Unbounded => 0,
+        Bound::Included(least) => *least,
+        Bound::Excluded(below) => below.saturating_add(1),
+    };
+    let greatest = match range.end_bound() {
+        Bound::Unbounded => None,
+        Bound::Included(greatest) => Some(*greatest),
+        // Saturating is safe: `..0` becomes `..=0`, which still matches nothing, because no key
+        // has revision 0.
+        Bound::Excluded(above) => Some(above.saturating_sub(1)),
+    };
+    (least, greatest)
 }
 
 impl GetOptions {
-    fn new(select: KeySelector) -> Self {
-        Self {
-            select,
-            limit: 0,
-            keys_only: false,
-            count_only: false,
-            revision: 0,
-            freshness: Freshness::Linearizable,
-            descending: false,
-            sort: SortBy::Key,
-            created: Revisions::default(),
-            modified: Revisions::default(),
-        }
+    fn new(KeySelector { key, range_end, prefix, children, from_key }: KeySelector) -> Self {
+        Self { request: v1::RangeRequest { key, range_end, prefix, children, from_key, ..Default::default() } }
     }
 
     /// One key.
@@ -112,25 +87,25 @@ impl GetOptions {
 
     /// Returns at most this many entries, 1 to 10000. The default is 10000.
     pub fn limit(mut self, limit: u32) -> Self {
-        self.limit = limit;
+        self.request.limit = limit;
         self
     }
 
     /// Leaves values out.
     pub fn keys_only(mut self) -> Self {
-        self.keys_only = true;
+        self.request.keys_only = true;
         self
     }
 
     /// Returns only the number of keys.
     pub fn count_only(mut self) -> Self {
-        self.count_only = true;
+        self.request.count_only = true;
         self
     }
 
     /// Reads the keys as they were at this revision.
     pub fn at_revision(mut self, revision: Revision) -> Self {
-        self.revision = revision;
+        self.request.revision = revision;
         self
     }
 
@@ -146,13 +121,13 @@ impl GetOptions {
 
     /// How fresh the answer must be.
     pub fn freshness(mut self, freshness: Freshness) -> Self {
-        self.freshness = freshness;
+        (self.request.consistency, self.request.min_revision) = freshness.consistency();
         self
     }
 
     /// Sorts in descending order.
     pub fn descending(mut self) -> Self {
-        self.descending = true;
+        self.request.descending = true;
         self
     }
 
@@ -166,7 +141,13 @@ impl GetOptions {
     /// let latest = jobs.sort_by(SortBy::ModRevision).descending().limit(10);
     /// ```
     pub fn sort_by(mut self, sort: SortBy) -> Self {
-        self.sort = sort;
+        self.request.set_sort(match sort {
+            SortBy::Key => Sort::Key,
+            SortBy::Version => Sort::Version,
+            SortBy::CreateRevision => Sort::CreateRevision,
+            SortBy::ModRevision => Sort::ModRevision,
+            SortBy::Value => Sort::Value,
+        });
         self
     }
 
@@ -174,47 +155,19 @@ impl GetOptions {
     /// or `100..200`. The result's `count` still includes the keys that were filtered out. This
     /// option can't be combined with [`GetOptions::children`]. Needs feature level 2.
     pub fn created_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
-        self.created = Revisions::new(revisions);
+        (self.request.min_create_revision, self.request.max_create_revision) = bounds(revisions);
         self
     }
 
     /// Returns only the keys that were last changed in these revisions; see
     /// [`GetOptions::created_in`].
     pub fn modified_in(mut self, revisions: impl RangeBounds<Revision>) -> Self {
-        self.modified = Revisions::new(revisions);
+        (self.request.min_mod_revision, self.request.max_mod_revision) = bounds(revisions);
         self
     }
 
     pub(super) fn into_request(self) -> v1::RangeRequest {
-        use v1::range_request::Sort;
-        let RangeFields { key, range_end, prefix, children, from_key } = self.select.into_fields();
-        let (consistency, min_revision) = self.freshness.consistency();
-        let sort = match self.sort {
-            SortBy::Key => Sort::Key,
-            SortBy::Version => Sort::Version,
-            SortBy::CreateRevision => Sort::CreateRevision,
-            SortBy::ModRevision => Sort::ModRevision,
-            SortBy::Value => Sort::Value,
-        };
-        v1::RangeRequest {
-            key,
-            range_end,
-            prefix,
-            children,
-            limit: self.limit,
-            keys_only: self.keys_only,
-            count_only: self.count_only,
-            revision: self.revision,
-            consistency,
-            min_revision,
-            descending: self.descending,
-            from_key,
-            sort: sort.into(),
-            min_create_revision: self.created.0,
-            max_create_revision: self.created.1,
-            min_mod_revision: self.modified.0,
-            max_mod_revision: self.modified.1,
-        }
+        self.request
     }
 }
 
@@ -325,7 +278,7 @@ impl DeleteOptions {
     }
 
     pub(super) fn into_request(self) -> v1::DeleteRequest {
-        let RangeFields { key, range_end, prefix, from_key, .. } = self.select.into_fields();
+        let KeySelector { key, range_end, prefix, from_key, .. } = self.select;
         v1::DeleteRequest { key, range_end, prefix, prev_kv: self.prev, request_id: None, from_key }
     }
 }

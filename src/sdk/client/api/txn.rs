@@ -2,13 +2,16 @@
 //! revision.
 
 use bytes::Bytes;
-use ringfence_proto::v1;
+use ringfence_proto::v1::{
+    self,
+    compare::{Op as Relation, Target},
+};
 
 use super::{
-    keys::{KeySelector, RangeFields, copy},
+    keys::{KeySelector, copy},
     options::{DeleteOptions, GetOptions, PutOptions},
 };
-use crate::call::{Revision, SessionId, Token};
+use crate::call::{SessionId, Token};
 
 /// A transaction. If all comparisons hold, the `then` operations run. If not, the `otherwise`
 /// operations run. The chosen list is applied atomically, in one revision.
@@ -96,53 +99,35 @@ impl Txn {
 pub struct Compare {
     select: KeySelector,
     relation: Relation,
-    operand: Operand,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Relation {
-    Equal,
-    NotEqual,
-    Less,
-    Greater,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Operand {
-    Value(Bytes),
-    CreateRevision(Revision),
-    ModRevision(Revision),
-    Version(u64),
-    Session(SessionId),
-    Holds(Token),
+    operand: Target,
 }
 
 impl Compare {
     /// Compares a key's value. An absent key is unequal to any value, and neither less nor greater.
     pub fn value(key: impl AsRef<[u8]>) -> CompareValue {
-        CompareValue { key: copy(key) }
+        CompareValue { select: KeySelector::key(key) }
     }
 
     /// Compares the revision in which the key was created; 0 for an absent key.
     pub fn create_revision(key: impl AsRef<[u8]>) -> CompareNumber {
-        CompareNumber { key: copy(key), what: Operand::CreateRevision }
+        CompareNumber { select: KeySelector::key(key), what: Target::CreateRevision }
     }
 
     /// Compares the revision of the key's last change; 0 for an absent key.
     pub fn mod_revision(key: impl AsRef<[u8]>) -> CompareNumber {
-        CompareNumber { key: copy(key), what: Operand::ModRevision }
+        CompareNumber { select: KeySelector::key(key), what: Target::ModRevision }
     }
 
     /// Compares the key's version, which is the number of writes since the key was created; 0 for
     /// an absent key.
     pub fn version(key: impl AsRef<[u8]>) -> CompareNumber {
-        CompareNumber { key: copy(key), what: Operand::Version }
+        CompareNumber { select: KeySelector::key(key), what: Target::Version }
     }
 
     /// Compares the id of the session that the key is bound to. The id is 0 if the key is unbound
     /// or absent.
     pub fn session(key: impl AsRef<[u8]>) -> CompareNumber {
-        CompareNumber { key: copy(key), what: Operand::Session }
+        CompareNumber { select: KeySelector::key(key), what: Target::SessionId }
     }
 
     /// Holds if the key exists.
@@ -157,7 +142,7 @@ impl Compare {
 
     /// Holds if `token` currently owns the lock or election `name`.
     pub fn holds(name: impl AsRef<[u8]>, token: Token) -> Compare {
-        Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Operand::Holds(token) }
+        Compare { select: KeySelector::key(name), relation: Relation::Equal, operand: Target::Holds(token) }
     }
 
     /// Treats the named key as a prefix, and applies the comparison to every key with that prefix,
@@ -170,42 +155,22 @@ impl Compare {
     /// let none_is_new = Compare::create_revision("jobs/").less_than(4711).each_with_prefix();
     /// ```
     pub fn each_with_prefix(self) -> Compare {
-        self.each(KeySelector::Prefix)
+        Compare { select: KeySelector::prefix(self.select.key), ..self }
     }
 
     /// Applies the comparison to every key from the named one (inclusive) to `end` (exclusive).
     pub fn each_below(self, end: impl AsRef<[u8]>) -> Compare {
-        let end = copy(end);
-        self.each(|start| KeySelector::Range { start, end })
+        Compare { select: KeySelector::range(self.select.key, end), ..self }
     }
 
     /// Applies the comparison to the named key and all keys after it.
     pub fn each_from(self) -> Compare {
-        self.each(KeySelector::From)
-    }
-
-    fn each(self, select: impl FnOnce(Bytes) -> KeySelector) -> Compare {
-        Compare { select: select(self.select.into_fields().key), ..self }
+        Compare { select: KeySelector::from_key(self.select.key), ..self }
     }
 
     fn into_message(self) -> v1::Compare {
-        use v1::compare::{Op, Target};
-        let op = match self.relation {
-            Relation::Equal => Op::Equal,
-            Relation::NotEqual => Op::NotEqual,
-            Relation::Less => Op::Less,
-            Relation::Greater => Op::Greater,
-        };
-        let target = match self.operand {
-            Operand::Value(value) => Target::Value(value),
-            Operand::CreateRevision(revision) => Target::CreateRevision(revision),
-            Operand::ModRevision(revision) => Target::ModRevision(revision),
-            Operand::Version(version) => Target::Version(version),
-            Operand::Session(session) => Target::SessionId(session),
-            Operand::Holds(token) => Target::Holds(token),
-        };
-        let RangeFields { key, range_end, prefix, from_key, .. } = self.select.into_fields();
-        v1::Compare { op: op.into(), key, target: Some(target), range_end, prefix, from_key }
+        let KeySelector { key, range_end, prefix, from_key, .. } = self.select;
+        v1::Compare { op: self.relation.into(), key, target: Some(self.operand), range_end, prefix, from_key }
     }
 }
 
@@ -213,7 +178,7 @@ impl Compare {
 #[derive(Clone, Debug)]
 #[must_use = "say what it is compared with"]
 pub struct CompareValue {
-    key: Bytes,
+    select: KeySelector,
 }
 
 impl CompareValue {
@@ -238,7 +203,7 @@ impl CompareValue {
     }
 
     fn with(self, relation: Relation, value: impl AsRef<[u8]>) -> Compare {
-        Compare { select: KeySelector::Key(self.key), relation, operand: Operand::Value(copy(value)) }
+        Compare { select: self.select, relation, operand: Target::Value(copy(value)) }
     }
 }
 
@@ -246,8 +211,8 @@ impl CompareValue {
 #[derive(Clone, Debug)]
 #[must_use = "say what it is compared with"]
 pub struct CompareNumber {
-    key: Bytes,
-    what: fn(u64) -> Operand,
+    select: KeySelector,
+    what: fn(u64) -> Target,
 }
 
 impl CompareNumber {
@@ -272,7 +237,7 @@ impl CompareNumber {
     }
 
     fn with(self, relation: Relation, number: u64) -> Compare {
-        Compare { select: KeySelector::Key(self.key), relation, operand: (self.what)(number) }
+        Compare { select: self.select, relation, operand: (self.what)(number) }
     }
 }
 
