@@ -183,13 +183,8 @@ impl Access {
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `ROLE_UNKNOWN`, `LOCKS_OUT`, `FORBIDDEN`.
     pub async fn change_roles(&self, name: &str, grant: &[String], revoke: &[String]) -> Result<()> {
-        let request = v1::AccessPutUserRequest {
-            name: name.to_owned(),
-            grant: grant.to_vec(),
-            revoke: revoke.to_vec(),
-            must_exist: true,
-            ..v1::AccessPutUserRequest::default()
-        };
+        let request =
+            v1::AccessPutUserRequest { grant: grant.to_vec(), revoke: revoke.to_vec(), ..existing_user(name) };
         self.change("change roles", request).await
     }
 
@@ -198,13 +193,8 @@ impl Access {
     /// # Errors
     /// Refusals `USER_UNKNOWN`, `FORBIDDEN`.
     pub async fn set_password(&self, name: &str, password: Option<&str>) -> Result<()> {
-        let request = v1::AccessPutUserRequest {
-            name: name.to_owned(),
-            password: password.map(str::to_owned),
-            no_password: password.is_none(),
-            must_exist: true,
-            ..v1::AccessPutUserRequest::default()
-        };
+        let password = password.map(str::to_owned);
+        let request = v1::AccessPutUserRequest { no_password: password.is_none(), password, ..existing_user(name) };
         self.change("set password", request).await
     }
 
@@ -214,13 +204,8 @@ impl Access {
     /// # Errors
     /// Refusal `UNIDENTIFIED`.
     pub async fn change_password(&self, name: &str, present: &str, password: &str) -> Result<()> {
-        let request = v1::AccessPutUserRequest {
-            name: name.to_owned(),
-            password: Some(password.to_owned()),
-            present_password: Some(present.to_owned()),
-            must_exist: true,
-            ..v1::AccessPutUserRequest::default()
-        };
+        let (password, present_password) = (Some(password.to_owned()), Some(present.to_owned()));
+        let request = v1::AccessPutUserRequest { password, present_password, ..existing_user(name) };
         self.change("change password", request).await
     }
 
@@ -265,6 +250,11 @@ impl Access {
         self.client.call(self.client.write(what, Safety::Once), request).await?;
         Ok(())
     }
+}
+
+/// A request that changes nothing yet, and fails unless the user exists.
+fn existing_user(name: &str) -> v1::AccessPutUserRequest {
+    v1::AccessPutUserRequest { name: name.to_owned(), must_exist: true, ..Default::default() }
 }
 
 impl Keys {

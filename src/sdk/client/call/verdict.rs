@@ -121,22 +121,21 @@ fn classify_code(status: &Status) -> Verdict {
     if !sent {
         return Verdict::NotDone(trouble);
     }
+    let refused = |reason: &str, message| {
+        Verdict::Final(Error::Refused { reason: reason.to_owned(), message, metadata: BTreeMap::new() })
+    };
     match status.code() {
         Code::Unimplemented => {
             let message = if message.is_empty() { NO_SUCH_CALL.to_owned() } else { message };
             Verdict::Final(Error::Protocol { message })
         }
-        Code::InvalidArgument
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::Unauthenticated
-        | Code::FailedPrecondition
-        | Code::OutOfRange => Verdict::Final(Error::Refused {
-            reason: code_name(status.code()).to_owned(),
-            message,
-            metadata: BTreeMap::new(),
-        }),
+        Code::InvalidArgument => refused("INVALID_ARGUMENT", message),
+        Code::NotFound => refused("NOT_FOUND", message),
+        Code::AlreadyExists => refused("ALREADY_EXISTS", message),
+        Code::PermissionDenied => refused("PERMISSION_DENIED", message),
+        Code::Unauthenticated => refused("UNAUTHENTICATED", message),
+        Code::FailedPrecondition => refused("FAILED_PRECONDITION", message),
+        Code::OutOfRange => refused("OUT_OF_RANGE", message),
         _ => Verdict::Unknown(trouble),
     }
 }
@@ -168,19 +167,6 @@ impl Distrust {
     pub(crate) fn of_all(&mut self) -> Option<Error> {
         let round = std::mem::take(self);
         (round.asked > 0 && round.asked == round.untrusted).then_some(Error::Untrusted { message: round.last })
-    }
-}
-
-fn code_name(code: Code) -> &'static str {
-    match code {
-        Code::InvalidArgument => "INVALID_ARGUMENT",
-        Code::NotFound => "NOT_FOUND",
-        Code::AlreadyExists => "ALREADY_EXISTS",
-        Code::PermissionDenied => "PERMISSION_DENIED",
-        Code::Unauthenticated => "UNAUTHENTICATED",
-        Code::FailedPrecondition => "FAILED_PRECONDITION",
-        Code::OutOfRange => "OUT_OF_RANGE",
-        _ => "UNKNOWN",
     }
 }
 

@@ -175,8 +175,7 @@ impl Once {
     /// lives.
     async fn open_mark_session(&self, lock: &Session) -> Result<Session> {
         let mut owner = format!("remembers the run {}", String::from_utf8_lossy(&self.name));
-        let end = (0..=OWNER_BYTES_MAX.min(owner.len())).rev().find(|&end| owner.is_char_boundary(end));
-        owner.truncate(end.unwrap_or_default());
+        owner.truncate(owner.floor_char_boundary(OWNER_BYTES_MAX));
         let options = SessionOptions::new().ttl(self.keep).owner(owner);
         let mut backoff = Backoff::new(&self.client.dispatcher().retry);
         loop {
