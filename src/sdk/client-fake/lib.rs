@@ -115,3 +115,15 @@ pub async fn client(nodes: &[Node]) -> Client {
     client.cluster().members().await.unwrap();
     client
 }
+
+/// Starts a [`cluster`], and connects a [`client`] to it.
+pub async fn connected() -> (Arc<FakeCluster>, Vec<Node>, Client) {
+    let (cluster, nodes) = cluster();
+    let client = client(&nodes).await;
+    (cluster, nodes, client)
+}
+
+/// Queues the same faults for a call on each of these nodes.
+pub fn faults(nodes: &[Node], call: &'static str, faults: impl IntoIterator<Item = Fault> + Clone) {
+    nodes.iter().for_each(|node| node.faults(call, faults.clone()));
+}

@@ -61,8 +61,6 @@ impl Election for Member {
             tokio::spawn(async move {
                 loop {
                     let changed = member.cluster.changed.notified();
-                    tokio::pin!(changed);
-                    changed.as_mut().enable();
                     if views.send(Ok(member.leader(&name))).await.is_err() {
                         return;
                     }

@@ -50,8 +50,6 @@ impl Member {
         let mine = self.cluster.claim(&name, session, &suffix, &value)?;
         loop {
             let changed = self.cluster.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
             match self.cluster.queue(&name).into_iter().find(|claim| claim.token == mine.token) {
                 Some(claim) if claim.owner => return Ok(claim),
                 Some(_) => changed.await,

@@ -57,8 +57,6 @@ impl Member {
         }
         loop {
             let changed = self.cluster.changed.notified();
-            tokio::pin!(changed);
-            changed.as_mut().enable();
             let (events, after) = match self.cluster.since(next) {
                 Ok(found) => found,
                 Err(compacted_revision) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_client::{Error, LatchState, Loss, SessionOptions};
-use ringfence_client_fake::{Fault, client, cluster, status};
+use ringfence_client_fake::{Fault, client, cluster, connected, faults, status};
 use tonic::{Code, Status};
 
 use crate::patience::until;
@@ -20,8 +20,7 @@ fn short() -> SessionOptions {
 
 #[tokio::test]
 async fn a_session_is_renewed_although_members_die_or_hang() {
-    let (fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, mut nodes, client) = connected().await;
     let options = SessionOptions::new().ttl(Duration::from_secs(3));
     let session = client.open_session(options).await.unwrap();
     let renewals = |nodes: &[ringfence_client_fake::Node]| nodes.iter().map(|node| node.calls("renew")).sum::<u64>();
@@ -35,21 +34,17 @@ async fn a_session_is_renewed_although_members_die_or_hang() {
 
 #[tokio::test]
 async fn a_late_answer_renews_a_session_from_when_it_was_asked_for() {
-    let (_fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_fake, nodes, client) = connected().await;
     let (ttl, delay) = (Duration::from_secs(60), Duration::from_secs(4));
     let session = client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
-    for node in &nodes {
-        node.faults("renew", std::iter::repeat_n(Fault::Slow(delay), 100));
-    }
+    faults(&nodes, "renew", std::iter::repeat_n(Fault::Slow(delay), 100));
     session.renew().await.unwrap();
     assert!(session.is_valid() && session.remaining() < ttl - delay);
 }
 
 #[tokio::test]
 async fn a_session_that_the_cluster_ended_is_lost() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let session = client.open_session(short()).await.unwrap();
     fake.close(session.id()).unwrap();
     assert_eq!(session.lost().await, Loss::Expired);
@@ -62,8 +57,7 @@ async fn a_session_that_the_cluster_ended_is_lost() {
 /// guard owns. Simulation seed 300638 shows this.
 #[tokio::test]
 async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     nodes[0].faults("try_acquire", [Fault::Refuse(Status::unknown("transport error"))]);
     let guard = client.lock("l").session(&session).try_acquire().await.unwrap();
@@ -75,8 +69,7 @@ async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
 
 #[tokio::test]
 async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
-    let (_fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_fake, mut nodes, client) = connected().await;
     let session = client.open_session(short()).await.unwrap();
     for node in &mut nodes {
         node.kill();
@@ -87,8 +80,7 @@ async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
 
 #[tokio::test]
 async fn a_session_is_closed_when_it_is_dropped() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let session = client.open_session(short()).await.unwrap();
     let clone = session.clone();
     drop(session);
@@ -99,12 +91,9 @@ async fn a_session_is_closed_when_it_is_dropped() {
 
 #[tokio::test]
 async fn closing_succeeds_when_repeated_or_after_a_lost_response() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
-    for node in &nodes {
-        node.faults("close", [Fault::DoneBut(Status::unknown("broken"))]);
-    }
+    faults(&nodes, "close", [Fault::DoneBut(Status::unknown("broken"))]);
     session.close().await.unwrap();
     session.close().await.unwrap();
     assert_eq!(session.lost().await, Loss::Closed);
@@ -113,8 +102,7 @@ async fn closing_succeeds_when_repeated_or_after_a_lost_response() {
 
 #[tokio::test]
 async fn two_acquisitions_of_one_session_exclude_each_other() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     let first = client.lock("l").session(&session).acquire().await.unwrap();
     let error = client.lock("l").session(&session).try_acquire().await.unwrap_err();
@@ -132,8 +120,7 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
 
 #[tokio::test]
 async fn a_wait_moves_to_another_member_and_keeps_its_place() {
-    let (fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, mut nodes, client) = connected().await;
     let holder = client.lock("l").acquire().await.unwrap();
     let waiter = tokio::spawn(client.lock("l").acquire());
     until(&fake, |fake| fake.queue(b"l").len() == 2).await;
@@ -151,8 +138,7 @@ async fn a_wait_moves_to_another_member_and_keeps_its_place() {
 
 #[tokio::test]
 async fn a_wait_that_is_given_up_withdraws_its_claim() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     let holder = client.lock("l").acquire().await.unwrap();
     let waiter = tokio::spawn(client.lock("l").session(&session).acquire());
@@ -169,8 +155,7 @@ async fn a_wait_that_is_given_up_withdraws_its_claim() {
 
 #[tokio::test]
 async fn a_bounded_wait_times_out_and_leaves_nothing_behind() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let _holder = client.lock("l").acquire().await.unwrap();
     let error = client.lock("l").wait(Duration::from_millis(50)).acquire().await.unwrap_err();
     assert!(matches!(error, Error::Timeout { .. }), "{error:?}");
@@ -179,8 +164,7 @@ async fn a_bounded_wait_times_out_and_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn a_lock_released_by_force_is_lost() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let guard = client.lock("l").acquire().await.unwrap();
     let token = guard.token();
     let force = tokio::spawn({
@@ -197,13 +181,10 @@ async fn a_lock_released_by_force_is_lost() {
 
 #[tokio::test]
 async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
-    for node in &nodes {
-        node.faults("release", [Fault::DoneBut(Status::unknown("broken"))]);
-    }
+    faults(&nodes, "release", [Fault::DoneBut(Status::unknown("broken"))]);
     guard.release().await.unwrap();
     assert!(fake.queue(b"l").is_empty());
     // If another client has released the claim, `release` returns an error.
@@ -215,8 +196,7 @@ async fn a_retried_release_succeeds_if_its_first_attempt_was_applied() {
 
 #[tokio::test]
 async fn a_latch_campaigns_again_after_losing_leadership() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let latch = client.latch("e").value("one").start();
     let mut changes = latch.changes();
     let token = latch.wait_for_leadership().await.unwrap();
@@ -246,11 +226,8 @@ async fn a_latch_campaigns_again_after_losing_leadership() {
 
 #[tokio::test]
 async fn a_refused_latch_ends_with_the_error() {
-    let (_fake, nodes) = cluster();
-    let client = client(&nodes).await;
-    for node in &nodes {
-        node.faults("campaign", [Fault::Refuse(status(Code::InvalidArgument, "INVALID_NAME"))]);
-    }
+    let (_fake, nodes, client) = connected().await;
+    faults(&nodes, "campaign", [Fault::Refuse(status(Code::InvalidArgument, "INVALID_NAME"))]);
     let latch = client.latch("/e").start();
     let error = latch.wait_for_leadership().await.unwrap_err();
     assert_eq!(error.kind(), "INVALID_NAME");
@@ -259,8 +236,7 @@ async fn a_refused_latch_ends_with_the_error() {
 
 #[tokio::test]
 async fn an_observer_survives_members_that_die() {
-    let (fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, mut nodes, client) = connected().await;
     let mut observer = client.election("e").observe();
     assert_eq!(observer.next().await.unwrap().unwrap().leader, None);
     for node in &mut nodes {
@@ -277,8 +253,7 @@ async fn an_observer_survives_members_that_die() {
 
 #[tokio::test]
 async fn a_member_that_ignores_the_first_claim_is_asked_for_the_lock() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let guard = client.lock("l").wait(Duration::from_secs(20)).acquire().await.unwrap();
     assert_eq!(fake.queue(b"l")[0].session_id, guard.session().id());
     let kept = format!("{:?}", guard.session().client());

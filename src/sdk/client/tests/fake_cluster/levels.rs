@@ -2,7 +2,7 @@
 
 use ringfence_client::{Compare, DeleteOptions, Error, GetOptions, Op, PutOptions, Result, Txn};
 
-use ringfence_client_fake::{client, cluster};
+use ringfence_client_fake::connected;
 
 fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
     let error = result.unwrap_err();
@@ -13,8 +13,7 @@ fn is_refused<T: std::fmt::Debug>(result: Result<T>) {
 
 #[tokio::test]
 async fn the_client_refuses_requests_above_the_clusters_feature_level() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let kv = client.kv();
     kv.put("key", "value").await.unwrap();
     let revision = fake.revision();

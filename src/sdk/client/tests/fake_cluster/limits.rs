@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use ringfence_client::{Error, Loss};
-use ringfence_client_fake::{client, cluster};
+use ringfence_client_fake::connected;
 
 #[tokio::test]
 async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let limited = |name, ttl| client.lock(name).ttl(ttl).max_hold(Duration::from_millis(1)).acquire();
 
     let hung = limited("hung", Duration::from_secs(2)).await.unwrap();
@@ -31,8 +30,7 @@ async fn a_lock_at_its_hold_limit_is_neither_renewed_nor_closed_until_released()
 
 #[tokio::test]
 async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     for (lock, cause) in [
         (client.lock("a").max_hold(Duration::ZERO), "longer than 0"),
@@ -52,8 +50,7 @@ async fn settings_that_do_not_fit_are_refused_before_anything_is_sent() {
 
 #[tokio::test]
 async fn newer_calls_name_the_version_that_they_need() {
-    let (_fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_fake, _nodes, client) = connected().await;
     let leader = client.lock("e").priority(1).acquire().await.unwrap();
     assert_eq!(leader.claim().priority(), Some(1));
     let set = client.lock_all(["a", "b"]);

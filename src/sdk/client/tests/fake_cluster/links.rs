@@ -1,14 +1,13 @@
 //! The fallback to gRPC when a member refuses links or doesn't answer on them.
 
 use ringfence_client::Credentials;
-use ringfence_client_fake::{Front, builder, client, cluster};
+use ringfence_client_fake::{Front, builder, connected};
 use ringfence_link::{Kind, preface};
 use tokio::io::AsyncReadExt as _;
 
 #[tokio::test]
 async fn a_member_without_links_is_asked_over_grpc() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     for _ in 0..3 {
         client.kv().put("a", "1").await.unwrap();
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringfence_client::{Error, RetryPolicy, WatchOptions};
-use ringfence_client_fake::{Fault, builder, client, cluster, no_leader, status};
+use ringfence_client_fake::{Fault, builder, client, cluster, connected, faults, no_leader, status};
 use tonic::{Code, Status};
 
 use crate::patience::within;
@@ -14,8 +14,7 @@ fn broken() -> Status {
 
 #[tokio::test]
 async fn writes_go_to_the_leader_and_follow_it() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let kv = client.kv();
     for _ in 0..3 {
         kv.put("a", "1").await.unwrap();
@@ -38,15 +37,12 @@ async fn writes_go_to_the_leader_and_follow_it() {
 
 #[tokio::test]
 async fn a_plain_put_whose_outcome_is_unknown_is_not_repeated() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     // Older members use another status code.
     let unknown = [Code::Unknown, Code::Unavailable].map(|code| status(code, "OUTCOME_UNKNOWN"));
     for status in unknown.into_iter().chain([broken(), Status::deadline_exceeded("Timeout expired")]) {
         let before = fake.revision();
-        for node in &nodes {
-            node.faults("put", [Fault::DoneBut(status.clone())]);
-        }
+        faults(&nodes, "put", [Fault::DoneBut(status.clone())]);
         let error = client.kv().put("a", "1").await.unwrap_err();
         assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
         assert_eq!(fake.revision(), before + 1);
@@ -64,9 +60,7 @@ async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
     let (_fake, nodes) = cluster();
     let latch = client(&nodes).await.latch("e").start();
     latch.wait_for_leadership().await.unwrap();
-    for node in &nodes {
-        node.faults("proclaim", [Fault::DoneBut(broken())]);
-    }
+    faults(&nodes, "proclaim", [Fault::DoneBut(broken())]);
     let error = latch.proclaim("a").await.unwrap_err();
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     assert_eq!(nodes.iter().map(|node| node.calls("proclaim")).sum::<u64>(), 1);
@@ -74,8 +68,7 @@ async fn proclaim_is_not_repeated_after_an_unknown_outcome() {
 
 #[tokio::test]
 async fn a_plain_put_that_was_surely_not_done_is_repeated() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     nodes[0].faults("put", [no_leader(), no_leader()]);
     nodes[1].faults("put", [no_leader()]);
     nodes[2].faults("put", [no_leader()]);
@@ -98,8 +91,7 @@ async fn a_member_that_is_down_is_skipped() {
 
 #[tokio::test]
 async fn a_write_that_meets_a_broken_connection_is_done_once_or_unknown() {
-    let (fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, mut nodes, client) = connected().await;
     client.kv().put("a", "1").await.unwrap();
     nodes[0].kill();
     match client.kv().put("a", "2").await {
@@ -115,12 +107,9 @@ async fn a_write_that_meets_a_broken_connection_is_done_once_or_unknown() {
 
 #[tokio::test]
 async fn a_write_within_a_session_is_repeated_and_has_one_effect() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
-    for node in &nodes {
-        node.faults("put", [Fault::DoneBut(broken()), no_leader()]);
-    }
+    faults(&nodes, "put", [Fault::DoneBut(broken()), no_leader()]);
     let first = session.kv().put("a", "1").await.unwrap();
     let kv = fake.get(b"a").unwrap();
     assert_eq!((kv.version, kv.mod_revision), (1, first.revision));
@@ -136,8 +125,7 @@ async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() 
     for (reason, is_transient) in
         [("STATE_FULL", true), ("FORBIDDEN", true), ("UNIDENTIFIED", true), ("KEY_IS_CLAIM", false)]
     {
-        let (_fake, nodes) = cluster();
-        let client = client(&nodes).await;
+        let (_fake, nodes, client) = connected().await;
         let session = client.open_session(Default::default()).await.unwrap();
         let refusal = || Fault::Refuse(status(Code::FailedPrecondition, reason));
         nodes[0].faults("put", [refusal(), Fault::Refuse(broken()), refusal()]);
@@ -151,22 +139,16 @@ async fn a_transient_refusal_after_a_lost_response_leaves_the_outcome_unknown() 
 
 #[tokio::test]
 async fn a_read_leaves_a_member_that_hangs() {
-    let (_fake, nodes) = cluster();
-    let client = client(&nodes).await;
-    for node in &nodes[..2] {
-        node.faults("range", [Fault::Hang, Fault::Hang]);
-    }
+    let (_fake, nodes, client) = connected().await;
+    faults(&nodes[..2], "range", [Fault::Hang, Fault::Hang]);
     assert_eq!(client.kv().get("a").await.unwrap(), None);
 }
 
 #[tokio::test]
 async fn a_write_that_cannot_be_retried_avoids_members_that_hang() {
     let (fake, nodes) = cluster();
-    for node in &nodes[..2] {
-        for call in ["members", "put"] {
-            node.faults(call, std::iter::repeat_n(Fault::Hang, 1000));
-        }
-    }
+    faults(&nodes[..2], "members", std::iter::repeat_n(Fault::Hang, 1000));
+    faults(&nodes[..2], "put", std::iter::repeat_n(Fault::Hang, 1000));
     // Each new client starts at a random member, and hasn't had an answer from any member yet.
     let puts = (0..12).map(|_| {
         let client = builder(&nodes).build().unwrap();
@@ -183,10 +165,8 @@ async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
     let (_fake, mut nodes) = cluster();
     let policy = RetryPolicy { attempts_max: 4, ..RetryPolicy::default() };
     let client = builder(&nodes).retry(policy).build().unwrap();
-    for node in &nodes {
-        node.faults("put", (0..4).map(|_| no_leader()));
-        node.faults("open", (0..4).map(|_| no_leader()));
-    }
+    faults(&nodes, "put", (0..4).map(|_| no_leader()));
+    faults(&nodes, "open", (0..4).map(|_| no_leader()));
     let error = client.kv().put("a", "1").await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
     assert!(error.is_transient());
@@ -207,11 +187,8 @@ async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
 async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
     let (_fake, mut nodes) = cluster();
     nodes[2].kill();
-    for node in &nodes[..2] {
-        for call in ["range", "watch"] {
-            node.faults(call, std::iter::repeat_n(no_leader(), 1000));
-        }
-    }
+    faults(&nodes[..2], "range", std::iter::repeat_n(no_leader(), 1000));
+    faults(&nodes[..2], "watch", std::iter::repeat_n(no_leader(), 1000));
     // The router avoids the member that is down, so the second round of attempts tries that member
     // last.
     let pause = Duration::from_millis(1);
@@ -227,8 +204,7 @@ async fn a_member_that_is_down_does_not_hide_the_answers_of_the_others() {
 
 #[tokio::test]
 async fn a_refusal_is_final() {
-    let (_fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_fake, nodes, client) = connected().await;
     nodes[0].faults("put", [Fault::Refuse(status(Code::InvalidArgument, "LIMIT_EXCEEDED"))]);
     let error = client.kv().put("a", "1").await.unwrap_err();
     assert_eq!(error.kind(), "LIMIT_EXCEEDED");

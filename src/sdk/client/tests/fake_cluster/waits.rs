@@ -3,7 +3,7 @@
 use std::{iter::repeat_n, time::Duration};
 
 use ringfence_client::{Error, RetryPolicy};
-use ringfence_client_fake::{Fault, Node, builder, client, cluster, no_leader};
+use ringfence_client_fake::{Fault, Node, builder, client, cluster, connected, faults, no_leader};
 
 use crate::patience::{until, within};
 
@@ -11,18 +11,15 @@ use crate::patience::{until, within};
 async fn an_unlimited_wait_and_a_cleanup_continue_after_a_call_runs_out_of_attempts() {
     let (cluster, nodes) = cluster();
     let client = builder(&nodes).retry(RetryPolicy { attempts_max: 3, ..Default::default() }).build().unwrap();
-    for node in &nodes {
-        node.faults("open", repeat_n(no_leader(), 3));
-        node.faults("close", repeat_n(no_leader(), 3));
-    }
+    faults(&nodes, "open", repeat_n(no_leader(), 3));
+    faults(&nodes, "close", repeat_n(no_leader(), 3));
     drop(within(client.lock("l").acquire()).await.unwrap());
     until(&cluster, |cluster| cluster.sessions() == 0).await;
 }
 
 #[tokio::test]
 async fn the_shortest_wait_gets_a_free_lock_and_names_a_held_one() {
-    let (_cluster, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_cluster, _nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     for lock in [client.lock("job"), client.lock("job").session(&session)] {
         let lock = lock.wait(Duration::from_nanos(1));
@@ -36,15 +33,12 @@ async fn the_shortest_wait_gets_a_free_lock_and_names_a_held_one() {
 
 #[tokio::test]
 async fn a_silent_or_dead_cluster_is_not_reported_as_contention() {
-    let (_cluster, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (_cluster, mut nodes, client) = connected().await;
     let session = client.open_session(Default::default()).await.unwrap();
     let lock = client.lock("job").wait(Duration::from_millis(50));
-    for node in &nodes {
-        node.faults("acquire", repeat_n(Fault::Hang, 100));
-        node.faults("try_acquire", repeat_n(Fault::Hang, 100));
-        node.faults("members", repeat_n(Fault::Hang, 100));
-    }
+    faults(&nodes, "acquire", repeat_n(Fault::Hang, 100));
+    faults(&nodes, "try_acquire", repeat_n(Fault::Hang, 100));
+    faults(&nodes, "members", repeat_n(Fault::Hang, 100));
     let silent = lock.clone().session(&session).acquire().await;
     nodes.iter_mut().for_each(Node::kill);
     for result in [silent, lock.acquire().await] {
@@ -58,10 +52,8 @@ async fn a_wait_finds_the_only_healthy_member_among_silent_ones() {
     nodes.extend((4..=5).map(|id| Node::start(id, &cluster)));
     let client = client(&nodes).await;
     let session = client.open_session(Default::default()).await.unwrap();
-    for node in &nodes[..4] {
-        node.faults("acquire", repeat_n(Fault::Hang, 100));
-        node.faults("members", repeat_n(Fault::Hang, 100));
-    }
+    faults(&nodes[..4], "acquire", repeat_n(Fault::Hang, 100));
+    faults(&nodes[..4], "members", repeat_n(Fault::Hang, 100));
     cluster.lead(5);
     let _guard = client.lock("l").session(&session).acquire().await.unwrap();
     assert!(nodes[1..4].iter().all(|node| node.calls("acquire") == 0), "it went straight to the new leader");

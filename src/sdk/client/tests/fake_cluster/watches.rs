@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringfence_client::{Error, WatchItem, WatchOptions, Watcher};
-use ringfence_client_fake::{FakeCluster, Fault, client, cluster};
+use ringfence_client_fake::{FakeCluster, Fault, connected, faults};
 use tonic::Status;
 
 use crate::patience::within;
@@ -28,14 +28,11 @@ async fn revisions(watcher: &mut Watcher, last: u64) -> Vec<u64> {
 
 #[tokio::test]
 async fn events_arrive_once_although_streams_break() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
     assert_eq!(watcher.next_revision(), 1);
     for round in 0..20 {
-        for node in &nodes {
-            node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);
-        }
+        faults(&nodes, "watch", [Fault::Refuse(Status::unavailable("broken"))]);
         for key in 0..5 {
             put(&fake, &format!("a/{key}"));
             put(&fake, "elsewhere");
@@ -50,8 +47,7 @@ async fn events_arrive_once_although_streams_break() {
 
 #[tokio::test]
 async fn events_arrive_once_although_members_die() {
-    let (fake, mut nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, mut nodes, client) = connected().await;
     let mut watcher = client.watch(WatchOptions::prefix("a/")).await.unwrap();
     let mut seen = Vec::new();
     for round in 0..6 {
@@ -67,8 +63,7 @@ async fn events_arrive_once_although_members_die() {
 
 #[tokio::test]
 async fn progress_advances_the_resume_revision() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     let options = WatchOptions::prefix("a/").progress(std::time::Duration::from_millis(100));
     let mut watcher = client.watch(options).await.unwrap();
     put(&fake, "elsewhere");
@@ -83,9 +78,7 @@ async fn progress_advances_the_resume_revision() {
     // The watch resumes although the history before its position is compacted and its stream
     // breaks.
     fake.compact(2);
-    for node in &nodes {
-        node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);
-    }
+    faults(&nodes, "watch", [Fault::Refuse(Status::unavailable("broken"))]);
     let last = put(&fake, "a/1");
     loop {
         match watcher.next().await.unwrap().unwrap() {
@@ -101,8 +94,7 @@ async fn progress_advances_the_resume_revision() {
 
 #[tokio::test]
 async fn a_compacted_start_revision_is_a_typed_error() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     for _ in 0..5 {
         put(&fake, "a");
     }
@@ -117,15 +109,12 @@ async fn a_compacted_start_revision_is_a_typed_error() {
 
 #[tokio::test]
 async fn a_snapshot_that_breaks_starts_over_and_is_followed_from_its_revision() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, nodes, client) = connected().await;
     for key in 0..5 {
         put(&fake, &format!("a/{key}"));
     }
     let mut watcher = client.watch(WatchOptions::prefix("a/").snapshot()).await.unwrap();
-    for node in &nodes {
-        node.faults("watch", [Fault::Refuse(Status::unavailable("broken"))]);
-    }
+    faults(&nodes, "watch", [Fault::Refuse(Status::unavailable("broken"))]);
     let mut keys = Vec::new();
     loop {
         match watcher.next().await.unwrap().unwrap() {
@@ -150,8 +139,7 @@ async fn a_snapshot_that_breaks_starts_over_and_is_followed_from_its_revision() 
 
 #[tokio::test]
 async fn a_closed_watcher_gives_nothing_more() {
-    let (fake, nodes) = cluster();
-    let client = client(&nodes).await;
+    let (fake, _nodes, client) = connected().await;
     let mut watcher = client.watch(WatchOptions::prefix("")).await.unwrap();
     put(&fake, "a");
     watcher.close();
