@@ -8,29 +8,20 @@ use ringfence_core::{
     access::{Access as Everything, AccessAnswer, AccessChange, Rights, Role, Rule, User},
 };
 use ringfence_proto::v1::{self, access_server};
-use ringfence_service::{Freshness, Service, ServiceError, authorization::Need};
+use ringfence_service::{Freshness, ServiceError, authorization::Need};
 use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{header, response_header},
     convert_request::span,
     errors::{Reply, invalid, status},
+    frontend::Frontend,
 };
 
 /// The default lifetime of a token.
 const TOKEN_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The `Access` service.
-pub struct Access {
-    service: Service,
-}
-
-impl Access {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-
+impl Frontend {
     async fn change(
         &self,
         change: impl Fn(&AccessAnswer) -> Result<AccessChange, Refusal> + Send + Sync,
@@ -61,7 +52,7 @@ impl Access {
 }
 
 #[tonic::async_trait]
-impl access_server::Access for Access {
+impl access_server::Access for Frontend {
     async fn login(&self, request: Request<v1::AccessLoginRequest>) -> Reply<v1::AccessLoginResponse> {
         let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();
         let life = if life_ms == 0 { TOKEN_LIFE } else { Duration::from_millis(life_ms) };

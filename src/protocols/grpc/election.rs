@@ -11,26 +11,15 @@ use ringfence_proto::{
     claims::priority_of,
     v1::{self, election_server},
 };
-use ringfence_service::{Header, Service, streams::LeaderStream, writes::Release};
+use ringfence_service::{Header, streams::LeaderStream, writes::Release};
 use tonic::{Request, Response, Status};
 
 use crate::{
     convert::{self, header, response_header},
     convert_request::{attempt, freshness, request_id, session_id, wait},
     errors::{Reply, invalid, status},
+    frontend::Frontend,
 };
-
-/// The `Election` service.
-pub struct Election {
-    service: Service,
-}
-
-impl Election {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-}
 
 fn leader_response(answer: QueueAnswer, header: Header) -> v1::ElectionLeaderResponse {
     v1::ElectionLeaderResponse {
@@ -41,7 +30,7 @@ fn leader_response(answer: QueueAnswer, header: Header) -> v1::ElectionLeaderRes
 }
 
 #[tonic::async_trait]
-impl election_server::Election for Election {
+impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<v1::ElectionCampaignRequest>) -> Reply<v1::ElectionCampaignResponse> {
         let request = request.into_inner();
         let patience = wait(request.wait_ms)?;

@@ -6,7 +6,7 @@ use ringfence_core::{
 };
 use ringfence_proto::v1::{self, kv_server};
 use ringfence_service::{
-    Service, ServiceError,
+    ServiceError,
     large::Counted,
     writes::{Deleted, Written},
 };
@@ -17,23 +17,12 @@ use crate::{
     convert::{header, key_value, range_response, response_header, txn_response},
     convert_request::{self, freshness, page, request_id, underway},
     errors::{Reply, invalid, limit_exceeded, refused, status},
+    frontend::Frontend,
     nodes,
 };
 
-/// The `Kv` service.
-pub struct Kv {
-    service: Service,
-}
-
-impl Kv {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-}
-
 #[tonic::async_trait]
-impl kv_server::Kv for Kv {
+impl kv_server::Kv for Frontend {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Reply<v1::RangeResponse> {
         let request = request.into_inner();
         let freshness = freshness(request.consistency, request.min_revision)?;

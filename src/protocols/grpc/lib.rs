@@ -21,6 +21,7 @@ pub mod convert;
 pub mod convert_request;
 pub mod election;
 pub mod errors;
+mod frontend;
 #[cfg(not(madsim))]
 pub mod fuzzing;
 pub mod kv;

@@ -16,22 +16,13 @@ use crate::{
     convert::{self, header, response_header},
     convert_request::{claim, claim_set, freshness, page, session_id, wait},
     errors::{Reply, status},
+    frontend::Frontend,
 };
 
 /// Maximum number of owners, waiters or names in one response.
 const PAGE_MAX: usize = 1000;
 
-/// The `Lock` service.
-pub struct Lock {
-    service: Service,
-}
-
-impl Lock {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-
+impl Frontend {
     fn acquired(&self, view: ClaimView) -> Response<v1::LockAcquireResponse> {
         Response::new(v1::LockAcquireResponse {
             header: header(&self.service, view.token.max(view.mod_revision)),
@@ -56,7 +47,7 @@ impl Lock {
 }
 
 #[tonic::async_trait]
-impl lock_server::Lock for Lock {
+impl lock_server::Lock for Frontend {
     async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         // Retry policies and proxies resend gRPC calls, so each call must enter the log.
         self.acquire_pipelined(v1::LockAcquireRequest { queued: false, ..request.into_inner() }).await

@@ -15,6 +15,7 @@ use crate::{
     convert::{self, header, response_header, session_info},
     convert_request::{freshness, mode, page, session_id, underway},
     errors::{Reply, limit_exceeded, refused_subject, requests_ended, status, stopping},
+    frontend::Frontend,
 };
 
 /// Maximum number of sessions in one response. Also the maximum number of keys listed for one
@@ -30,22 +31,10 @@ const RENEWALS_WAITING_MAX: usize = 256;
 /// stops reading requests.
 const RENEW_BUFFER: usize = 16;
 
-/// The `Session` service.
-pub struct Session {
-    service: Service,
-}
-
-impl Session {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-}
-
 type Renewal = Result<v1::SessionRenewResponse, Status>;
 
 #[tonic::async_trait]
-impl session_server::Session for Session {
+impl session_server::Session for Frontend {
     async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         let underway = underway(&request);
         let v1::SessionOpenRequest { ttl_ms, owner, claim } = request.into_inner();

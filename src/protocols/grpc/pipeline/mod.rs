@@ -42,11 +42,9 @@ use self::open::{OpenCall, OpenCalls, method};
 use crate::transport;
 use crate::{
     cluster::Cluster,
-    election::Election,
     errors::{Reply, deadline_exceeded, overloaded, requests_ended, stopping},
-    kv::Kv,
+    frontend::Frontend,
     limits::{LINK_SILENCE_MAX, PIPELINE_MESSAGE_BYTES_MAX},
-    lock::Lock,
 };
 
 /// Maximum number of open calls on a stream: the same as a connection's limit for unary calls.
@@ -79,7 +77,7 @@ impl Pipeline {
     fn services_for(&self, trace: Option<Trace>) -> Arc<Services> {
         let service = match (&self.identify, trace) {
             (None, None) => return self.services.clone(),
-            (None, Some(trace)) => self.services.service.in_trace(trace),
+            (None, Some(trace)) => self.services.frontend.service.in_trace(trace),
             (Some(identify), None) => identify(),
             (Some(identify), Some(trace)) => identify().in_trace(trace),
         };
@@ -120,22 +118,13 @@ impl pipeline_server::Pipeline for Pipeline {
 
 /// The services that handle the calls.
 struct Services {
-    kv: Kv,
-    lock: Lock,
-    election: Election,
+    frontend: Frontend,
     cluster: Cluster,
-    service: Service,
 }
 
 impl Services {
     fn new(service: Service, cluster: Cluster) -> Self {
-        Self {
-            kv: Kv::new(service.clone()),
-            lock: Lock::new(service.clone()),
-            election: Election::new(service.clone()),
-            cluster,
-            service,
-        }
+        Self { frontend: Frontend { service }, cluster }
     }
 
     async fn answer(&self, call: Option<Call>) -> Answer {
@@ -144,18 +133,19 @@ impl Services {
             // client to send it over plain gRPC, which reports whether the method exists.
             return Answer::Alone(v1::PipelineAlone {});
         };
+        let Self { frontend, cluster } = self;
         match call {
-            Call::Range(request) => said(self.kv.range(Request::new(request)).await, Answer::Range),
-            Call::Put(request) => said(self.kv.put(Request::new(request)).await, Answer::Put),
-            Call::Delete(request) => said(self.kv.delete(Request::new(request)).await, Answer::Delete),
-            Call::Txn(request) => said(self.kv.txn(Request::new(request)).await, Answer::Txn),
-            Call::Acquire(request) => said(self.lock.acquire_pipelined(request).await, Answer::Acquire),
-            Call::TryAcquire(request) => said(self.lock.try_acquire(Request::new(request)).await, Answer::Acquire),
-            Call::AcquireAll(request) => said(self.lock.acquire_all(Request::new(request)).await, Answer::AcquireAll),
-            Call::Release(request) => said(self.lock.release(Request::new(request)).await, Answer::Release),
-            Call::Validate(request) => said(self.lock.validate(Request::new(request)).await, Answer::Validate),
-            Call::Campaign(request) => said(self.election.campaign(Request::new(request)).await, Answer::Campaign),
-            Call::Members(request) => said(self.cluster.members(Request::new(request)).await, Answer::Members),
+            Call::Range(request) => said(frontend.range(Request::new(request)).await, Answer::Range),
+            Call::Put(request) => said(frontend.put(Request::new(request)).await, Answer::Put),
+            Call::Delete(request) => said(frontend.delete(Request::new(request)).await, Answer::Delete),
+            Call::Txn(request) => said(frontend.txn(Request::new(request)).await, Answer::Txn),
+            Call::Acquire(request) => said(frontend.acquire_pipelined(request).await, Answer::Acquire),
+            Call::TryAcquire(request) => said(frontend.try_acquire(Request::new(request)).await, Answer::Acquire),
+            Call::AcquireAll(request) => said(frontend.acquire_all(Request::new(request)).await, Answer::AcquireAll),
+            Call::Release(request) => said(frontend.release(Request::new(request)).await, Answer::Release),
+            Call::Validate(request) => said(frontend.validate(Request::new(request)).await, Answer::Validate),
+            Call::Campaign(request) => said(frontend.campaign(Request::new(request)).await, Answer::Campaign),
+            Call::Members(request) => said(cluster.members(Request::new(request)).await, Answer::Members),
             // `begin` handles cancellations, so they never get here.
             Call::Cancel(v1::PipelineCancel {}) => failed(&Status::cancelled("")),
         }
@@ -210,7 +200,7 @@ pub struct Calls {
 impl Calls {
     fn new(pipeline: Pipeline, requests: Requests) -> Self {
         Self {
-            stops: pipeline.services.service.stopping(),
+            stops: pipeline.services.frontend.service.stopping(),
             pipeline,
             requests: Some(requests),
             next: Vec::new().into_iter(),
@@ -257,8 +247,12 @@ impl Calls {
             }
         };
         let method = method(call.as_ref());
-        let span =
-            self.pipeline.services.service.span(Some(traceparent.as_str()).filter(|trace| !trace.is_empty()), now);
+        let span = self
+            .pipeline
+            .services
+            .frontend
+            .service
+            .span(Some(traceparent.as_str()).filter(|trace| !trace.is_empty()), now);
         let services = self.pipeline.services_for(span.as_ref().map(|span| span.trace()));
         // If the stream has too many open calls, refuse this call but keep reading, because a
         // cancellation may be queued behind it. Cancelled calls don't count towards the limit,

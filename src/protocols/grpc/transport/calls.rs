@@ -12,6 +12,7 @@ use tower::Service as _;
 
 use super::{deadline, early, health, reflection, refusals, router, unary};
 use crate::cluster::Cluster;
+use crate::frontend::Frontend;
 
 /// The paths of long-running calls: those that wait for other clients, and streams that stay open.
 pub const LASTING: [&str; 9] = [
@@ -44,7 +45,7 @@ pub fn calls(
         match unary.method(&request) {
             Some(method) => {
                 let service = service.for_request(request.extensions().get());
-                let outcome = deadline::within(time, method(service, request), Err);
+                let outcome = deadline::within(time, method(Frontend { service }, request), Err);
                 early::begin(underway, outcome.map(|outcome| outcome.map_err(refusals::explain)).boxed()).boxed()
             }
             None => {

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 
 use crate::{
     cluster::Cluster,
+    frontend::Frontend,
     limits::{LINK_UNREAD_BYTES, LINK_UNREAD_MAX},
     pipeline::Pipeline,
-    watch::Watch,
 };
 
 const KINDS: [Kind; 4] = [Kind::Calls, Kind::Watches, Kind::CallsWithToken, Kind::WatchesWithToken];
@@ -46,7 +46,7 @@ pub async fn serve(
     }
     let service = identify(token.as_deref());
     if kind == Kind::Watches {
-        return Watch::new(service).serve(connection).await;
+        return Frontend { service }.serve_watches(connection).await;
     }
     let mut pipeline = Pipeline::new(&service, cluster.asked(service.clone()));
     // The service checks an accepted token at each call. A rejected one may yet become valid, as

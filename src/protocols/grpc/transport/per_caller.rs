@@ -7,6 +7,8 @@ use http::Request;
 use ringfence_service::Service;
 use tonic::{body::Body, server::NamedService};
 
+use crate::frontend::Frontend;
+
 /// Wraps a gRPC service, and builds a new instance of the service for each request that has an
 /// identified caller.
 #[derive(Clone)]
@@ -16,10 +18,10 @@ pub struct PerCaller<S, M> {
     nobody: S,
 }
 
-impl<S, M: Fn(Service) -> S> PerCaller<S, M> {
+impl<S, M: Fn(Frontend) -> S> PerCaller<S, M> {
     /// Creates the wrapper. `make` builds the gRPC service from a caller's `Service`.
     pub fn new(service: &Service, make: M) -> Self {
-        Self { nobody: make(service.clone()), make }
+        Self { nobody: make(Frontend { service: service.clone() }), make }
     }
 }
 
@@ -27,7 +29,7 @@ impl<S: NamedService, M> NamedService for PerCaller<S, M> {
     const NAME: &'static str = S::NAME;
 }
 
-impl<S: tower::Service<Request<Body>>, M: Fn(Service) -> S> tower::Service<Request<Body>> for PerCaller<S, M> {
+impl<S: tower::Service<Request<Body>>, M: Fn(Frontend) -> S> tower::Service<Request<Body>> for PerCaller<S, M> {
     type Response = S::Response;
     type Error = S::Error;
     type Future = S::Future;
@@ -38,7 +40,7 @@ impl<S: tower::Service<Request<Body>>, M: Fn(Service) -> S> tower::Service<Reque
 
     fn call(&mut self, request: Request<Body>) -> S::Future {
         match request.extensions().get::<Service>().cloned() {
-            Some(service) => (self.make)(service).call(request),
+            Some(service) => (self.make)(Frontend { service }).call(request),
             None => self.nobody.call(request),
         }
     }

@@ -17,9 +17,10 @@ use tonic::transport::{Server, server::Router as Routes};
 
 #[cfg(not(madsim))]
 use super::per_caller::PerCaller;
+use crate::cluster::Cluster;
+use crate::frontend::Frontend;
 #[cfg(not(madsim))]
-use crate::{access::Access, limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
-use crate::{cluster::Cluster, election::Election, kv::Kv, lock::Lock, session::Session, watch::Watch};
+use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 
 /// An empty router for a real port.
 #[cfg(not(madsim))]
@@ -37,45 +38,35 @@ fn begin() -> Server {
 /// bytes, so a pipeline would save nothing there.
 #[cfg(not(madsim))]
 pub fn add_real(routes: Routes, service: &Service, cluster: Cluster) -> Routes {
-    let pipeline = move |service: Service| {
+    let pipeline = move |Frontend { service }| {
         let cluster = cluster.clone().asked(service.clone());
         PipelineServer::new(Pipeline::new(&service, cluster)).max_decoding_message_size(PIPELINE_MESSAGE_BYTES_MAX)
     };
-    let access = |service| AccessServer::new(Access::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let access = |caller: Frontend| AccessServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX);
     routes.add_service(served(service, pipeline)).add_service(served(service, access))
 }
 
 /// Returns a router with the services that run both on a real port and in simulation.
 pub fn routes(service: &Service, cluster: Cluster) -> Routes {
-    let cluster = move |service| ClusterServer::new(cluster.clone().asked(service));
+    let cluster = move |Frontend { service }| ClusterServer::new(cluster.clone().asked(service));
     begin()
-        .add_service(served(service, |service| {
-            KvServer::new(Kv::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX)
-        }))
-        .add_service(served(service, |service| {
-            SessionServer::new(Session::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX)
-        }))
-        .add_service(served(service, |service| {
-            LockServer::new(Lock::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX)
-        }))
-        .add_service(served(service, |service| {
-            ElectionServer::new(Election::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX)
-        }))
-        .add_service(served(service, |service| {
-            WatchServer::new(Watch::new(service)).max_decoding_message_size(MESSAGE_BYTES_MAX)
-        }))
-        .add_service(served(service, move |service| cluster(service).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, |caller| KvServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, |caller| SessionServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, |caller| LockServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, |caller| ElectionServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, |caller| WatchServer::new(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
+        .add_service(served(service, move |caller| cluster(caller).max_decoding_message_size(MESSAGE_BYTES_MAX)))
 }
 
 /// Builds the service per caller. The transport cancels handlers whose caller has gone.
 #[cfg(not(madsim))]
-fn served<S, M: Fn(Service) -> S>(service: &Service, make: M) -> PerCaller<S, M> {
+fn served<S, M: Fn(Frontend) -> S>(service: &Service, make: M) -> PerCaller<S, M> {
     PerCaller::new(service, make)
 }
 
 /// Builds the service once, for the anonymous user, because simulated gRPC callers have no
 /// credentials.
 #[cfg(madsim)]
-fn served<S>(service: &Service, make: impl Fn(Service) -> S) -> Attended<S> {
-    Attended { service: make(service.clone()), late: crate::errors::deadline_exceeded }
+fn served<S>(service: &Service, make: impl Fn(Frontend) -> S) -> Attended<S> {
+    Attended { service: make(Frontend { service: service.clone() }), late: crate::errors::deadline_exceeded }
 }

@@ -4,31 +4,24 @@ use ringfence_listen::http::unary::Unary;
 use ringfence_proto::v1::{
     election_server::Election as _, kv_server::Kv as _, lock_server::Lock as _, session_server::Session as _,
 };
-use ringfence_service::Service;
 
-use crate::{election::Election, kv::Kv, lock::Lock, session::Session};
+use crate::frontend::Frontend;
 
 /// Returns the table of unary methods. It must include every call that marks a write as [under
 /// way](ringfence_service::Underway).
-pub fn methods() -> Unary<Service> {
-    Unary::default()
-        .with("/ringfence.v1.Kv/Range", |service, request| async { Kv::new(service).range(request).await })
-        .with("/ringfence.v1.Kv/Put", |service, request| async { Kv::new(service).put(request).await })
-        .with("/ringfence.v1.Kv/Delete", |service, request| async { Kv::new(service).delete(request).await })
-        .with("/ringfence.v1.Kv/Txn", |service, request| async { Kv::new(service).txn(request).await })
-        .with("/ringfence.v1.Session/Open", |service, request| async { Session::new(service).open(request).await })
-        .with("/ringfence.v1.Session/RenewOnce", |service, request| async {
-            Session::new(service).renew_once(request).await
-        })
-        .with("/ringfence.v1.Lock/Acquire", |service, request| async { Lock::new(service).acquire(request).await })
-        .with("/ringfence.v1.Lock/TryAcquire", |service, request| async {
-            Lock::new(service).try_acquire(request).await
-        })
-        .with("/ringfence.v1.Lock/Release", |service, request| async { Lock::new(service).release(request).await })
-        .with("/ringfence.v1.Lock/Validate", |service, request| async { Lock::new(service).validate(request).await })
-        .with("/ringfence.v1.Election/Campaign", |service, request| async {
-            Election::new(service).campaign(request).await
-        })
+pub fn methods() -> Unary<Frontend> {
+    Unary::<Frontend>::default()
+        .with("/ringfence.v1.Kv/Range", |frontend, request| async move { frontend.range(request).await })
+        .with("/ringfence.v1.Kv/Put", |frontend, request| async move { frontend.put(request).await })
+        .with("/ringfence.v1.Kv/Delete", |frontend, request| async move { frontend.delete(request).await })
+        .with("/ringfence.v1.Kv/Txn", |frontend, request| async move { frontend.txn(request).await })
+        .with("/ringfence.v1.Session/Open", |frontend, request| async move { frontend.open(request).await })
+        .with("/ringfence.v1.Session/RenewOnce", |frontend, request| async move { frontend.renew_once(request).await })
+        .with("/ringfence.v1.Lock/Acquire", |frontend, request| async move { frontend.acquire(request).await })
+        .with("/ringfence.v1.Lock/TryAcquire", |frontend, request| async move { frontend.try_acquire(request).await })
+        .with("/ringfence.v1.Lock/Release", |frontend, request| async move { frontend.release(request).await })
+        .with("/ringfence.v1.Lock/Validate", |frontend, request| async move { frontend.validate(request).await })
+        .with("/ringfence.v1.Election/Campaign", |frontend, request| async move { frontend.campaign(request).await })
 }
 
 #[cfg(test)]

@@ -34,6 +34,7 @@ use crate::{
     convert::{self, header},
     convert_request::span,
     errors::{self, Reply},
+    frontend::Frontend,
 };
 
 /// Maximum number of watches on one stream. Each may buffer a mebibyte, so one client costs at most
@@ -44,19 +45,6 @@ const PROGRESS_MS: u64 = 10_000;
 const PROGRESS_MS_MIN: u64 = 100;
 const PROGRESS_MS_MAX: u64 = 3_600_000;
 
-/// The `Watch` service.
-#[derive(Clone)]
-pub struct Watch {
-    service: Service,
-}
-
-impl Watch {
-    /// Creates the gRPC service for one caller.
-    pub fn new(service: Service) -> Self {
-        Self { service }
-    }
-}
-
 /// The client's messages.
 pub type Requests = BoxStream<'static, Result<v1::WatchRequest, Status>>;
 /// The answers to the client.
@@ -64,7 +52,7 @@ pub type Responses = BoxStream<'static, Sent>;
 type Sent = Result<v1::WatchResponse, Status>;
 
 #[tonic::async_trait]
-impl watch_server::Watch for Watch {
+impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Responses> {
@@ -72,7 +60,7 @@ impl watch_server::Watch for Watch {
     }
 }
 
-impl Watch {
+impl Frontend {
     /// Returns the responses to a client's requests. `delivery` applies to watches that don't ask
     /// for fragments.
     fn respond(&self, requests: Requests, delivery: Delivery) -> Responses {
@@ -84,7 +72,7 @@ impl Watch {
     }
 
     /// Serves a [link](ringfence_link) after its handshake, until the link ends.
-    pub async fn serve(&self, wire: impl ringfence_link::Wire + 'static) {
+    pub async fn serve_watches(&self, wire: impl ringfence_link::Wire + 'static) {
         let rules = ringfence_link::Rules {
             bytes_max: MESSAGE_BYTES_MAX,
             is_question: |request: &v1::WatchRequest| request.request.is_none(),
