@@ -6,41 +6,18 @@ use tokio::time::Instant;
 
 use super::{Dataset, Meter, Workload};
 
-/// How locks are taken.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Locking {
-    /// Each client takes its own lock.
-    Own,
-    /// All clients take the same lock.
-    One,
-    /// All clients share one semaphore, with half as many permits as clients.
-    Permits,
-}
-
-impl Locking {
-    /// Returns the kind of locking that a workload uses.
-    pub fn of(workload: Workload) -> Self {
-        match workload {
-            Workload::Handoff => Self::One,
-            Workload::Semaphore => Self::Permits,
-            _ => Self::Own,
-        }
-    }
-}
-
 /// Acquires and releases a lock in a loop. If each client has its own lock, the latency covers both
 /// acquiring and releasing. If the lock is contended, the latency covers only acquiring.
-pub async fn lock(client: Client, dataset: Dataset, meter: Meter, number: usize, locking: Locking) {
-    let name = match locking {
-        Locking::Own => dataset.name(&format!("locks/{number}")),
-        Locking::One => dataset.name("lock"),
-        Locking::Permits => dataset.name("semaphore"),
-    };
+pub async fn lock(client: Client, dataset: Dataset, meter: Meter, number: usize, workload: Workload) {
     let permits = u32::try_from(dataset.clients / 2).unwrap_or(u32::MAX).max(1);
-    let mode = if locking == Locking::Permits { LockMode::Semaphore(permits) } else { LockMode::Exclusive };
+    let (name, mode) = match workload {
+        Workload::Handoff => (dataset.name("lock"), LockMode::Exclusive),
+        Workload::Semaphore => (dataset.name("semaphore"), LockMode::Semaphore(permits)),
+        _ => (dataset.name(&format!("locks/{number}")), LockMode::Exclusive),
+    };
     let mut session = None;
     while let Some(begun) = meter.next().await {
-        let done = once(&client, &name, mode, &mut session, locking != Locking::Own, begun, &meter).await;
+        let done = once(&client, &name, mode, &mut session, workload != Workload::Lock, begun, &meter).await;
         if let Err(error) = done {
             // The session may have ended, so the next iteration opens a new session.
             session = None;

@@ -32,32 +32,15 @@ pub async fn clear(context: &Context, dataset: &Dataset) -> Result<(), Error> {
     deletes.buffer_unordered(DELETES_AT_ONCE).try_for_each(async |_| Ok(())).await
 }
 
-/// Writes keys in a loop.
-pub async fn put(client: Client, dataset: Dataset, meter: Meter, number: usize) {
-    for (_, key) in walk(number) {
-        let Some(begun) = meter.next().await else { return };
-        meter.ended(begun, client.kv().put(dataset.key(key), &dataset.value).await.map(drop));
-    }
-}
-
-/// Reads keys in a loop.
-pub async fn get(client: Client, dataset: Dataset, meter: Meter, number: usize, stale: bool) {
-    for (_, key) in walk(number) {
-        let Some(begun) = meter.next().await else { return };
-        let options = GetOptions::key(dataset.key(key));
-        let options = if stale { options.stale() } else { options };
-        meter.ended(begun, client.kv().get_with(options).await.map(drop));
-    }
-}
-
-/// Reads keys in a loop, with occasional writes.
-pub async fn mixed(client: Client, dataset: Dataset, meter: Meter, number: usize) {
+/// Reads or writes keys in a loop. The mixed workload reads, with occasional writes.
+pub async fn run(client: Client, dataset: Dataset, meter: Meter, number: usize, workload: Workload) {
     for (writes, key) in walk(number) {
         let Some(begun) = meter.next().await else { return };
-        let done = if writes {
-            client.kv().put(dataset.key(key), &dataset.value).await.map(drop)
-        } else {
-            client.kv().get(dataset.key(key)).await.map(drop)
+        let (kv, key) = (client.kv(), dataset.key(key));
+        let done = match (workload, writes) {
+            (Workload::Put, _) | (Workload::Mixed, true) => kv.put(key, &dataset.value).await.map(drop),
+            (Workload::StaleGet, _) => kv.get_with(GetOptions::key(key).stale()).await.map(drop),
+            _ => kv.get(key).await.map(drop),
         };
         meter.ended(begun, done);
     }

@@ -34,20 +34,13 @@ pub async fn run(context: &Context, args: BenchArgs) -> Done {
     // If the cluster has a problem, this first call reports it before the workload starts.
     keys::prepare(context, &dataset, args.workload).await?;
     let report = match args.workload {
-        Workload::Put => {
-            drive(&plan, |number, meter| keys::put(client(number), dataset.clone(), meter, number), show).await
-        }
-        Workload::Get | Workload::StaleGet => {
-            let stale = args.workload == Workload::StaleGet;
-            drive(&plan, |number, meter| keys::get(client(number), dataset.clone(), meter, number, stale), show).await
-        }
-        Workload::Mixed => {
-            drive(&plan, |number, meter| keys::mixed(client(number), dataset.clone(), meter, number), show).await
+        Workload::Put | Workload::Get | Workload::StaleGet | Workload::Mixed => {
+            let work = |number, meter| keys::run(client(number), dataset.clone(), meter, number, args.workload);
+            drive(&plan, work, show).await
         }
         Workload::Lock | Workload::Handoff | Workload::Semaphore => {
-            let locking = claims::Locking::of(args.workload);
-            drive(&plan, |number, meter| claims::lock(client(number), dataset.clone(), meter, number, locking), show)
-                .await
+            let work = |number, meter| claims::lock(client(number), dataset.clone(), meter, number, args.workload);
+            drive(&plan, work, show).await
         }
         Workload::Elect => {
             drive(&plan, |number, meter| claims::elect(client(number), dataset.clone(), meter), show).await
