@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::error::ImportError;
 use super::report::Report;
+use crate::context::Done;
 use crate::exit;
 use crate::failure::Failure;
 
@@ -15,44 +16,38 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_secs(1);
 /// Maximum number of attempts for an import with `--switch`.
 const SWITCHES_MAX: usize = 5;
+const REPLACED: &str = "another `ringfence import` has taken over, or ended the import";
 
-/// Decides whether an import tries again after a failure.
-pub struct Retries {
+/// Repeats an attempt until the import has switched, another import has taken over, or it must give
+/// up. An attempt fills its argument once the import has begun, and later attempts get that value.
+pub async fn repeat<T>(
     is_switch: bool,
-    failures: usize,
-    /// The last reported error, so that a repeated error is printed only once.
-    reported: String,
-}
-
-impl Retries {
-    pub fn new(is_switch: bool) -> Self {
-        Self { is_switch, failures: 0, reported: String::new() }
-    }
-
-    /// Handles a failed attempt. If the import should retry, pauses and returns true. If another
-    /// import has taken over, returns false. If the import must give up, returns the failure.
-    pub async fn again(&mut self, error: ImportError, has_begun: bool, report: &Report) -> Result<bool, Failure> {
-        self.failures += 1;
-        match error {
-            ImportError::Replaced => {
-                report.ends("replaced", "another `ringfence import` has taken over, or ended the import")?;
-                Ok(false)
-            }
-            ImportError::Fatal(failure) => Err(failure),
-            ImportError::Transient(why) if !has_begun || self.is_switch && self.failures == SWITCHES_MAX => {
-                let step = "fix the cause and run the command again: the import resumes where it stopped";
-                Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step))
-            }
-            ImportError::Transient(why) => {
-                if why != self.reported {
-                    report.begins_again(&why)?;
-                    self.reported = why;
-                }
-                sleep(PAUSE).await;
-                Ok(true)
-            }
+    report: &Report,
+    switched: &str,
+    attempt: impl AsyncFn(&mut Option<T>) -> Result<(), ImportError>,
+) -> Done {
+    // Remember the last reported error, so that a repeated error is printed only once.
+    let (mut begun, mut attempts, mut reported) = (None, 0, String::new());
+    let (event, words) = loop {
+        attempts += 1;
+        let why = match attempt(&mut begun).await {
+            Ok(()) => break ("switched", switched),
+            Err(ImportError::Replaced) => break ("replaced", REPLACED),
+            Err(ImportError::Fatal(failure)) => return Err(failure),
+            Err(ImportError::Transient(why)) => why,
+        };
+        if begun.is_none() || is_switch && attempts == SWITCHES_MAX {
+            let step = "fix the cause and run the command again: the import resumes where it stopped";
+            return Err(Failure::new(exit::UNAVAILABLE, "UNAVAILABLE", why).next(step));
         }
-    }
+        if why != reported {
+            report.begins_again(&why)?;
+            reported = why;
+        }
+        sleep(PAUSE).await;
+    };
+    report.ends(event, words)?;
+    Ok(exit::DONE)
 }
 
 pub fn connector(ca: Option<&PathBuf>, identity: Option<(&PathBuf, &PathBuf)>) -> Result<Option<Connector>, Failure> {

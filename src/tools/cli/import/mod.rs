@@ -33,7 +33,7 @@ use ringfence_client::Client;
 use ringfence_client::environment::endpoints::Endpoints;
 use ringfence_tls::Connector;
 
-use self::attempts::{CONNECT_TIMEOUT, Retries, connector};
+use self::attempts::{CONNECT_TIMEOUT, connector, repeat};
 use self::compare::{Scope, compare};
 use self::error::ImportError;
 use self::follow::{Until, follow};
@@ -70,15 +70,8 @@ async fn run_etcd(context: &Context, args: EtcdArgs) -> Done {
         report: Report::new(context.output, "keys"),
         args,
     };
-    let (mut mark, mut retries) = (None, Retries::new(import.args.switch));
-    while let Err(error) = import.attempt(&mut mark).await {
-        if !retries.again(error, mark.is_some(), &import.report).await? {
-            return Ok(exit::DONE);
-        }
-    }
     let words = "all keys are here, and etcd no longer changes: start the writers with the new endpoints";
-    import.report.ends("switched", words)?;
-    Ok(exit::DONE)
+    repeat(import.args.switch, &import.report, words, async |mark| import.attempt(mark).await).await
 }
 
 /// An import from etcd: its source, its destination and its settings.

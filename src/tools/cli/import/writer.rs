@@ -80,7 +80,7 @@ impl<'a> Writer<'a> {
             Binding::Ended => return Ok(Put::Gone),
         }
         let bytes = from.key.len() + from.value.len();
-        let is_claim = is_claim(&from);
+        let is_claim = name_of_claim(&from).is_some();
         let put = PutRequest { key: from.key.clone(), value: from.value, lease: from.lease, ..PutRequest::default() };
         if !is_claim {
             self.add(from.key, Op::RequestPut(put), bytes).await?;
@@ -189,12 +189,6 @@ fn key(op: &Op) -> Bytes {
         Op::RequestTxn(txn) => txn.compare.first().map(|compare| compare.key.clone()).unwrap_or_default(),
         Op::RequestRange(range) => range.key.clone(),
     }
-}
-
-/// Whether the key is a claim on one of etcd's locks. Such a key is named `NAME/LEASE`, and is
-/// bound to that lease.
-pub fn is_claim(kv: &KeyValue) -> bool {
-    name_of_claim(kv).is_some()
 }
 
 /// Returns the lock's name if the key is a claim.

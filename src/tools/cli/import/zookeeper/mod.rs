@@ -24,7 +24,7 @@ use self::connection::Dialer;
 use self::copy::{Copier, Counts};
 use self::mark::Reservation;
 use self::source::Source;
-use super::attempts::{CONNECT_TIMEOUT, Retries, connector};
+use super::attempts::{CONNECT_TIMEOUT, connector, repeat};
 use super::error::ImportError;
 use super::report::Report;
 use crate::access::read_password;
@@ -57,15 +57,8 @@ const AHEAD: u64 = 1024 << 32;
 pub async fn run(context: &Context, args: ZookeeperArgs) -> Done {
     let (output, client) = (context.output, &context.client);
     let import = Import { dialer: dialer(&args)?, client, output, report: Report::new(output, "nodes"), args };
-    let (mut importer, mut retries) = (None, Retries::new(import.args.switch));
-    while let Err(error) = import.attempt(&mut importer).await {
-        if !retries.again(error, importer.is_some(), &import.report).await? {
-            return Ok(exit::DONE);
-        }
-    }
     let words = "the import is complete, and ZooKeeper's nodes no longer change: start the clients with the new hosts";
-    import.report.ends("switched", words)?;
-    Ok(exit::DONE)
+    repeat(import.args.switch, &import.report, words, async |importer| import.attempt(importer).await).await
 }
 
 fn dialer(args: &ZookeeperArgs) -> Result<Dialer, Failure> {
