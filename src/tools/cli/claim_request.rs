@@ -10,6 +10,7 @@ use ringfence_client::{Client, Lock, LockMode};
 
 use crate::args::holding::{HoldArgs, LeaseArgs};
 use crate::failure::Failure;
+use crate::options::Optional;
 use crate::output::escape;
 use crate::owner::owner;
 use crate::signals::exit_code;
@@ -70,12 +71,7 @@ impl<'a> Request<'a> {
         for (name, mode) in self.others {
             lock = if *mode == LockMode::Shared { lock.and_shared(name) } else { lock.and(name) };
         }
-        if let Some(limit) = self.lease.max_hold {
-            lock = lock.max_hold(limit);
-        }
-        if let Some(priority) = self.priority {
-            lock = lock.priority(priority);
-        }
+        let lock = lock.with_option(self.lease.max_hold, Lock::max_hold).with_option(self.priority, Lock::priority);
         lock.ttl(self.lease.ttl).owner(owner(&self.purpose))
     }
 

@@ -7,6 +7,7 @@ use crate::context::{Context, Done, freshness};
 use crate::exit;
 use crate::failure::Failure;
 use crate::kv::bytes_of;
+use crate::options::Optional;
 use crate::output::{Object, Table};
 use crate::shapes;
 
@@ -55,23 +56,15 @@ fn no_more_sorted() -> Failure {
         .next("ask for fewer with --limit, --modified or --keys-only, or list all without --sort")
 }
 
-fn options(args: &ListArgs, mut options: GetOptions) -> GetOptions {
-    if let Some(sort) = args.sort {
-        options = options.sort_by(sort);
-    }
-    if let Some(created) = &args.created {
-        options = options.created_in(created.clone());
-    }
-    if let Some(modified) = &args.modified {
-        options = options.modified_in(modified.clone());
-    }
-    if args.keys_only {
-        options = options.keys_only();
-    }
-    if args.reverse {
-        options = options.descending();
-    }
-    options.at_revision(args.revision.unwrap_or(0)).freshness(freshness(args.read))
+fn options(args: &ListArgs, options: GetOptions) -> GetOptions {
+    options
+        .with_option(args.sort, GetOptions::sort_by)
+        .with_option(args.created.clone(), GetOptions::created_in)
+        .with_option(args.modified.clone(), GetOptions::modified_in)
+        .with_flag(args.keys_only, GetOptions::keys_only)
+        .with_flag(args.reverse, GetOptions::descending)
+        .at_revision(args.revision.unwrap_or(0))
+        .freshness(freshness(args.read))
 }
 
 fn print(context: &Context, range: &RangeResult, keys_only: bool, first: bool) -> Result<(), Failure> {

@@ -49,6 +49,7 @@ mod lock;
 mod log;
 mod next_step;
 mod once;
+mod options;
 mod orphans;
 mod output;
 mod owner;

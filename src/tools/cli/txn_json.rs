@@ -24,6 +24,7 @@ use ringfence_client::{Compare, DeleteOptions, GetOptions, Op, PutOptions, Txn};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, Visitor};
 
+use crate::options::Optional;
 use crate::txn_syntax::{Relation, number, parse_number, value};
 use crate::values;
 
@@ -102,7 +103,7 @@ struct CompareJson {
     prefix_base64: Option<String>,
     lock: Option<String>,
     #[serde(default, rename = "is")]
-    relation: RelationJson,
+    relation: Relation,
     value: Option<String>,
     value_base64: Option<String>,
     version: Option<Number>,
@@ -172,33 +173,9 @@ impl<'de> Deserialize<'de> for Session {
     }
 }
 
-#[derive(Deserialize, Default, Clone, Copy)]
-enum RelationJson {
-    #[default]
-    #[serde(rename = "=")]
-    Equal,
-    #[serde(rename = "!=")]
-    NotEqual,
-    #[serde(rename = "<")]
-    Less,
-    #[serde(rename = ">")]
-    Greater,
-}
-
-impl From<RelationJson> for Relation {
-    fn from(relation: RelationJson) -> Self {
-        match relation {
-            RelationJson::Equal => Self::Equal,
-            RelationJson::NotEqual => Self::NotEqual,
-            RelationJson::Less => Self::Less,
-            RelationJson::Greater => Self::Greater,
-        }
-    }
-}
-
 impl CompareJson {
     fn read(self) -> Result<Compare, String> {
-        let relation = Relation::from(self.relation);
+        let relation = self.relation;
         if let (Some(lock), Some(token)) = (&self.lock, self.holds) {
             let keys = [&self.key, &self.key_base64, &self.prefix, &self.prefix_base64];
             let alone = keys.iter().all(|key| key.is_none()) && self.targets() == 1;
@@ -316,19 +293,11 @@ impl OpJson {
             Self::Put(put) => put.read(),
             Self::Get(get) => Ok(Op::get(required("key", get.key, get.key_base64)?)),
             Self::List(list) => {
-                let mut options = GetOptions::prefix(required("prefix", list.prefix, list.prefix_base64)?);
-                if list.keys_only {
-                    options = options.keys_only();
-                }
-                if list.count {
-                    options = options.count_only();
-                }
-                if list.reverse {
-                    options = options.descending();
-                }
-                if let Some(sort) = &list.sort {
-                    options = options.sort_by(values::sort(sort)?);
-                }
+                let options = GetOptions::prefix(required("prefix", list.prefix, list.prefix_base64)?)
+                    .with_flag(list.keys_only, GetOptions::keys_only)
+                    .with_flag(list.count, GetOptions::count_only)
+                    .with_flag(list.reverse, GetOptions::descending)
+                    .with_option(list.sort.as_deref().map(values::sort).transpose()?, GetOptions::sort_by);
                 let limit =
                     u32::try_from(list.limit.0).map_err(|_| format!("the limit {} is too large", list.limit.0))?;
                 Ok(Op::get_with(options.limit(limit)))
@@ -341,21 +310,15 @@ impl OpJson {
 
 impl PutJson {
     fn read(self) -> Result<Op, String> {
-        let mut options = PutOptions::new();
-        match self.session {
-            None => {}
-            Some(Session(0)) => return Err("0 is not a session id; leave `session` out for none".to_owned()),
-            Some(Session(id)) => options = options.bind_id(id),
+        let session = self.session.map(|Session(id)| id);
+        if session == Some(0) {
+            return Err("0 is not a session id; leave `session` out for none".to_owned());
         }
-        if self.sequential {
-            options = options.sequential();
-        }
-        if self.prev {
-            options = options.prev();
-        }
-        if self.keep_session {
-            options = options.keep_session();
-        }
+        let options = PutOptions::new()
+            .with_option(session, PutOptions::bind_id)
+            .with_flag(self.sequential, PutOptions::sequential)
+            .with_flag(self.prev, PutOptions::prev)
+            .with_flag(self.keep_session, PutOptions::keep_session);
         let key = required("key", self.key, self.key_base64)?;
         let value = bytes("value", self.value, self.value_base64)?;
         match (self.keep_value, value) {

@@ -14,6 +14,7 @@
 
 use ringfence_client::{Compare, CompareNumber, DeleteOptions, GetOptions, Op, PutOptions, Txn};
 
+use crate::output::escape;
 use crate::values;
 
 /// Why a comparison or an operation can't be read. Columns count characters from 1.
@@ -117,15 +118,16 @@ pub fn txn(compare: &[String], then: &[String], otherwise: &[String]) -> Result<
 }
 
 /// How a target compares with its operand.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Deserialize)]
 pub enum Relation {
-    /// `=`
+    #[default]
+    #[serde(rename = "=")]
     Equal,
-    /// `!=`
+    #[serde(rename = "!=")]
     NotEqual,
-    /// `<`
+    #[serde(rename = "<")]
     Less,
-    /// `>`
+    #[serde(rename = ">")]
     Greater,
 }
 
@@ -214,7 +216,7 @@ pub fn operation(text: &str) -> Result<Op, SyntaxError> {
         }
         b"list" => list(words),
         b"delete" => delete(words),
-        other => Err(SyntaxError::Operation(lossy(other))),
+        other => Err(SyntaxError::Operation(escape(other))),
     }
 }
 
@@ -250,7 +252,7 @@ fn list(mut words: impl Iterator<Item = Vec<u8>>) -> Result<Op, SyntaxError> {
             b"count" => options.count_only(),
             b"reverse" => options.descending(),
             other => {
-                let text = lossy(other);
+                let text = escape(other);
                 match text.split_once('=') {
                     Some(("limit", limit)) => {
                         let number = parse_number(limit.as_bytes())?;
@@ -283,28 +285,24 @@ fn delete(mut words: impl Iterator<Item = Vec<u8>>) -> Result<Op, SyntaxError> {
 }
 
 fn unknown(operation: &'static str, word: &[u8], takes: &'static str) -> SyntaxError {
-    SyntaxError::Option { operation, word: lossy(word), takes }
-}
-
-fn lossy(bytes: &[u8]) -> String {
-    crate::output::escape(bytes)
+    SyntaxError::Option { operation, word: escape(word), takes }
 }
 
 /// Reads the digits of a number.
 pub fn parse_number(bytes: &[u8]) -> Result<u64, SyntaxError> {
     let text = std::str::from_utf8(bytes).unwrap_or_default();
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    text.parse().ok().filter(|_| digits).ok_or_else(|| SyntaxError::Number(lossy(bytes)))
+    text.parse().ok().filter(|_| digits).ok_or_else(|| SyntaxError::Number(escape(bytes)))
 }
 
 fn parse_session(bytes: &[u8]) -> Result<u64, SyntaxError> {
-    let id = lossy(bytes);
+    let id = escape(bytes);
     values::session_id_or_none(&id).map_err(|why| SyntaxError::Session { id, why })
 }
 
 /// Parses the id of a real session. The value for "no session" is refused.
 fn session_id(bytes: &[u8]) -> Result<u64, SyntaxError> {
-    let id = lossy(bytes);
+    let id = escape(bytes);
     values::session_id(&id).map_err(|why| SyntaxError::Session { id, why })
 }
 

@@ -9,6 +9,7 @@ use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
 use crate::kv::bytes_of;
+use crate::options::Optional;
 use crate::output::{Object, Output, escape, reader_gone};
 use crate::shapes;
 
@@ -53,23 +54,14 @@ async fn print(context: &Context, args: WatchArgs) -> Done {
 
 fn options(args: &WatchArgs) -> Result<WatchOptions, Failure> {
     let key = bytes_of(&args.prefix, args.base64)?;
-    let mut options = if args.key { WatchOptions::key(key) } else { WatchOptions::prefix(key) };
-    if let Some(revision) = args.from {
-        options = options.from_revision(revision);
-    }
-    if args.snapshot {
-        options = options.snapshot();
-    }
-    if args.no_put {
-        options = options.no_put();
-    }
-    if args.no_delete {
-        options = options.no_delete();
-    }
-    if args.prev {
-        options = options.prev();
-    }
-    Ok(if args.progress { options.progress(PROGRESS) } else { options })
+    let options = if args.key { WatchOptions::key(key) } else { WatchOptions::prefix(key) };
+    Ok(options
+        .with_option(args.from, WatchOptions::from_revision)
+        .with_flag(args.snapshot, WatchOptions::snapshot)
+        .with_flag(args.no_put, WatchOptions::no_put)
+        .with_flag(args.no_delete, WatchOptions::no_delete)
+        .with_flag(args.prev, WatchOptions::prev)
+        .with_option(args.progress.then_some(PROGRESS), WatchOptions::progress))
 }
 
 fn event_line(output: Output, event: &Event, with_prev: bool) -> Result<(), Failure> {

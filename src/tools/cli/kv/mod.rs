@@ -18,6 +18,7 @@ use crate::context::{Context, Done, freshness};
 use crate::exit;
 use crate::failure::Failure;
 use crate::kv_list;
+use crate::options::Optional;
 use crate::output::{Object, Output, Table, escape, wall_time};
 use crate::{shapes, txn_json, txn_syntax};
 
@@ -51,22 +52,12 @@ async fn put(context: &Context, args: PutArgs) -> Done {
         (None, Some(path)) => read(context.output, path)?,
         (None, None) => read(context.output, Path::new("-"))?,
     };
-    let mut options = PutOptions::new();
-    if let Some(session) = args.session {
-        options = options.bind_id(session);
-    }
-    if args.sequential {
-        options = options.sequential();
-    }
-    if args.prev {
-        options = options.prev();
-    }
-    if args.keep_value {
-        options = options.keep_value();
-    }
-    if args.keep_session {
-        options = options.keep_session();
-    }
+    let options = PutOptions::new()
+        .with_option(args.session, PutOptions::bind_id)
+        .with_flag(args.sequential, PutOptions::sequential)
+        .with_flag(args.prev, PutOptions::prev)
+        .with_flag(args.keep_value, PutOptions::keep_value)
+        .with_flag(args.keep_session, PutOptions::keep_session);
     let result = match &args.holds {
         None => context.client.kv().put_with(key, value, options).await?,
         Some(holds) => match fenced(context, holds, Op::put_with(key, value, options)).await? {
@@ -161,19 +152,7 @@ async fn fenced(context: &Context, holds: &(String, u64), op: Op) -> Result<OpRe
     if !result.succeeded {
         return Err(not_held(holds));
     }
-    let revision = result.revision;
-    match result.results.into_iter().next() {
-        // Fill in the transaction's revision, which an operation's own result doesn't always carry.
-        Some(OpResult::Put(mut put)) => {
-            put.revision = revision;
-            Ok(OpResult::Put(put))
-        }
-        Some(OpResult::Delete(mut delete)) => {
-            delete.revision = revision;
-            Ok(OpResult::Delete(delete))
-        }
-        _ => Err(odd_answer()),
-    }
+    result.results.into_iter().next().ok_or_else(odd_answer)
 }
 
 async fn history(context: &Context, args: HistoryArgs) -> Done {
