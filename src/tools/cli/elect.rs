@@ -13,7 +13,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::hold;
 use crate::lock;
-use crate::output::{Object, escape, reader_gone, session_hex};
+use crate::output::{Object, escape, session_hex, while_read};
 use crate::owner::program;
 use crate::shapes;
 use crate::surroundings;
@@ -23,7 +23,7 @@ pub async fn run(context: &Context, command: ElectCommand) -> Done {
     match command {
         ElectCommand::Run(args) => run_as_leader(context, args).await,
         ElectCommand::Leader { name, read } => leader(context, &name, read).await,
-        ElectCommand::Observe { name, count } => observe(context, &name, count).await,
+        ElectCommand::Observe { name, count } => while_read(observe(context, &name, count)).await.map(|()| exit::DONE),
         ElectCommand::Proclaim(args) => proclaim(context, args).await,
         ElectCommand::Resign(args) => lock::release(context, args).await,
     }
@@ -84,16 +84,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     Ok(exit::DONE)
 }
 
-/// Prints each new leader, until `count` lines have been printed or standard output is closed.
-async fn observe(context: &Context, name: &str, count: Option<u64>) -> Done {
-    tokio::select! {
-        biased;
-        done = print_leaders(context, name, count) => done,
-        () = reader_gone() => Ok(exit::DONE),
-    }
-}
-
-async fn print_leaders(context: &Context, name: &str, count: Option<u64>) -> Done {
+async fn observe(context: &Context, name: &str, count: Option<u64>) -> Result<(), Failure> {
     let mut observer = context.client.election(name).observe();
     let mut left = count.unwrap_or(u64::MAX);
     while left > 0 {
@@ -104,7 +95,7 @@ async fn print_leaders(context: &Context, name: &str, count: Option<u64>) -> Don
         context.output.either(|| view_object(name, &view), || view_line(&view))?;
         left -= 1;
     }
-    Ok(exit::DONE)
+    Ok(())
 }
 
 fn view_line(view: &LeaderView) -> String {

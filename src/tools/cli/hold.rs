@@ -89,8 +89,7 @@ impl Held {
         let mut environment = surroundings::set_variables(variable, self.session.id(), &claims);
         environment.extend(cluster_variables(context));
         let (ended, left_processes) =
-            run::run_with_deadline(args, &environment, signals, self.ended(context.output), self.lease_ending())
-                .await?;
+            run::run(args, &environment, signals, self.ended(context.output), self.lease_ending()).await?;
         if let (Ended::Exited(code), true) = (&ended, left_processes) {
             let _ = self.outlived_exit.set(*code);
         }

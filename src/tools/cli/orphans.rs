@@ -3,17 +3,13 @@
 //! This program is the subreaper for the child command that it runs, so it inherits that command's
 //! orphans. If this program is PID 1 of a container, it inherits all orphans in the container.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid, waitpid};
 use nix::unistd::Pid;
+use parking_lot::Mutex;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// The child processes whose exit status the `run` module waits for.
-fn commands() -> MutexGuard<'static, Vec<Pid>> {
-    static COMMANDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
-    COMMANDS.lock().unwrap_or_else(PoisonError::into_inner)
-}
+static COMMANDS: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 /// Makes this program the subreaper of its descendants. Otherwise orphans go to PID 1, which in
 /// many containers doesn't reap them, so zombies would stay in the command's process group forever.
@@ -27,13 +23,13 @@ pub fn adopt() {
 /// Keeps the orphan reaper from consuming this child's exit status. Call this right after spawning
 /// the child, before any other task can run.
 pub fn leave_to_its_parent(command: Pid) {
-    commands().push(command);
+    COMMANDS.lock().push(command);
 }
 
 /// Reverts [`leave_to_its_parent`] once the command has ended, because its process id may be
 /// reused.
 pub fn forget(command: Pid) {
-    commands().retain(|known| *known != command);
+    COMMANDS.lock().retain(|known| *known != command);
 }
 
 /// Reaps the orphans that have exited.
@@ -42,7 +38,7 @@ pub fn collect() {
     while let Ok(WaitStatus::Exited(pid, _) | WaitStatus::Signaled(pid, ..)) = waitid(Id::All, peek) {
         // Leave an exited command for `run` to reap. Until then, `waitid` keeps returning that
         // command instead of other zombies, but `run` reaps the command without delay.
-        if commands().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
+        if COMMANDS.lock().contains(&pid) || waitpid(pid, Some(WaitPidFlag::WNOHANG)).is_err() {
             return;
         }
     }

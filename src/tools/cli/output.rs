@@ -113,9 +113,9 @@ impl Output {
     }
 }
 
-/// Waits until standard output has no reader, so that `ringfence watch | head -1` exits as soon as
-/// `head` exits, rather than at the next event. Never resolves if standard output is a file.
-pub async fn reader_gone() {
+/// Runs `printing` until it ends or standard output has no reader, so that `ringfence watch | head`
+/// exits as soon as `head` exits, rather than at the next event. A file never loses its reader.
+pub async fn while_read(printing: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let (sender, receiver) = tokio::sync::oneshot::channel::<()>();
     // Use a dedicated thread: a blocking poll can't be cancelled, so on one of the runtime's
     // threads it would block the runtime's shutdown.
@@ -126,7 +126,11 @@ pub async fn reader_gone() {
         while poll(&mut watched, PollTimeout::NONE) == Err(Errno::EINTR) {}
         drop(sender);
     });
-    let _ = receiver.await;
+    tokio::select! {
+        biased;
+        done = printing => done,
+        _ = receiver => Ok(()),
+    }
 }
 
 /// The layout of a table: its header, and how to format a row.

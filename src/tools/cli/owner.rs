@@ -14,8 +14,7 @@ const OWNER_BYTES_MAX: usize = 256;
 pub fn owner(purpose: &str) -> String {
     let host = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default();
     let text = escape(format!("{host} ringfence[{}]: {purpose}", std::process::id()).as_bytes());
-    let end = (0..=OWNER_BYTES_MAX.min(text.len())).rev().find(|&end| text.is_char_boundary(end)).unwrap_or(0);
-    text.get(..end).unwrap_or_default().to_owned()
+    text[..text.floor_char_boundary(OWNER_BYTES_MAX)].to_owned()
 }
 
 /// Returns the name of the program that a command starts. If the first word isn't an existing file,

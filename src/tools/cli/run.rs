@@ -42,18 +42,10 @@ pub enum Ended<L> {
 /// Runs a command in its own process group until the command exits or `lost` resolves. Then stops
 /// the command's remaining processes with TERM, and with KILL after the grace period. Forwards
 /// signals to the group.
+///
+/// `deadline` cuts the grace period short. Also returns whether the command exited while some of
+/// its processes were still running.
 pub async fn run<L>(
-    args: &RunArgs,
-    environment: &[(&str, String)],
-    signals: &mut Signals,
-    lost: impl Future<Output = L>,
-) -> Result<Ended<L>, Failure> {
-    run_with_deadline(args, environment, signals, lost, pending()).await.map(|(ended, _)| ended)
-}
-
-/// Like [`run`], but `deadline` cuts the grace period short. Also returns whether the command
-/// exited while some of its processes were still running.
-pub async fn run_with_deadline<L>(
     args: &RunArgs,
     environment: &[(&str, String)],
     signals: &mut Signals,

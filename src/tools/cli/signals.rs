@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::{SigSet, Signal};
 use tokio::signal::unix::{self, SignalKind};
+use tokio::sync::broadcast;
 use tokio::time::{Instant, timeout_at};
 
 use crate::exit;
@@ -117,6 +118,16 @@ impl Signals {
             let signal = self.next().await;
             if asks_to_end(signal) {
                 return signal;
+            }
+        }
+    }
+
+    /// Forwards signals to the running commands, until a signal asks this program to end.
+    pub async fn forward_until_end(&mut self, commands: &broadcast::Sender<Signal>) {
+        loop {
+            match self.next().await {
+                signal if asks_to_end(signal) => return,
+                signal => drop(commands.send(signal)),
             }
         }
     }

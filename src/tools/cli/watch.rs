@@ -10,7 +10,7 @@ use crate::exit;
 use crate::failure::Failure;
 use crate::kv::bytes_of;
 use crate::options::Optional;
-use crate::output::{Object, Output, escape, reader_gone};
+use crate::output::{Object, Output, escape, while_read};
 use crate::shapes;
 
 /// Interval between progress lines while no key changes.
@@ -18,20 +18,15 @@ const PROGRESS: Duration = Duration::from_secs(10);
 
 /// Prints events until `--count` is reached or standard output is closed.
 pub async fn run(context: &Context, args: WatchArgs) -> Done {
-    tokio::select! {
-        biased;
-        done = print(context, args) => done,
-        () = reader_gone() => Ok(exit::DONE),
-    }
+    while_read(print(context, args)).await.map(|()| exit::DONE)
 }
 
-async fn print(context: &Context, args: WatchArgs) -> Done {
+async fn print(context: &Context, args: WatchArgs) -> Result<(), Failure> {
     let mut watcher = context.client.watch(options(&args)?).await?;
     let mut left = args.count.unwrap_or(u64::MAX);
-    while left > 0 {
-        let Some(item) = watcher.next().await else {
-            break;
-        };
+    while left > 0
+        && let Some(item) = watcher.next().await
+    {
         match item? {
             WatchItem::Events(events) => {
                 for event in &events {
@@ -49,7 +44,7 @@ async fn print(context: &Context, args: WatchArgs) -> Done {
             _ => {}
         }
     }
-    Ok(exit::DONE)
+    Ok(())
 }
 
 fn options(args: &WatchArgs) -> Result<WatchOptions, Failure> {

@@ -2,9 +2,10 @@
 
 use std::error::Error;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use ringfence_etcd_proto::etcdserverpb::auth_client::AuthClient;
 use ringfence_etcd_proto::etcdserverpb::kv_client::KvClient;
 use ringfence_etcd_proto::etcdserverpb::lease_client::LeaseClient;
@@ -71,19 +72,9 @@ type Token = Option<(&'static str, MetadataValue<Ascii>)>;
 #[derive(Clone)]
 pub struct TokenInterceptor(Arc<Mutex<Token>>);
 
-impl TokenInterceptor {
-    fn token(&self) -> Token {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    fn replace(&self, token: Token) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = token;
-    }
-}
-
 impl Interceptor for TokenInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some((name, value)) = self.token() {
+        if let Some((name, value)) = self.0.lock().clone() {
             request.metadata_mut().insert(name, value);
         }
         Ok(request)
@@ -91,10 +82,14 @@ impl Interceptor for TokenInterceptor {
 }
 
 impl Member {
+    fn token(&self) -> Token {
+        self.token.0.lock().clone()
+    }
+
     /// Makes a call. If the token is rejected, gets a new one and makes the call again: etcd's
     /// tokens expire after minutes, and when users or roles change.
     pub async fn ask<T>(&self, call: impl AsyncFn() -> Result<Response<T>, Status>) -> Result<T, ImportError> {
-        let token = self.token.token();
+        let token = self.token();
         let mut answer = call().await;
         if answer.as_ref().is_err_and(is_about_token) && self.renew_token(&token).await? {
             answer = call().await;
@@ -106,10 +101,11 @@ impl Member {
     /// differs from `used`.
     async fn renew_token(&self, used: &Token) -> Result<bool, ImportError> {
         let _login = self.login.lock().await;
-        if self.token.token() == *used {
-            self.token.replace(self.auth.token(self.side, &self.connection).await?);
+        if self.token() == *used {
+            let renewed = self.auth.token(self.side, &self.connection).await?;
+            *self.token.0.lock() = renewed;
         }
-        Ok(self.token.token() != *used)
+        Ok(self.token() != *used)
     }
 
     pub fn kv(&self) -> KvClient<Channel> {

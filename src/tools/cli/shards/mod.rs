@@ -21,7 +21,7 @@ use crate::context::{Context, Done};
 use crate::failure::Failure;
 use crate::output::{Object, Output, Table, escape, session_or_dash, session_or_null};
 use crate::run::{Ended, run_in_background};
-use crate::signals::{Signals, asks_to_end};
+use crate::signals::Signals;
 use crate::{become_command, exit, hold, owner, surroundings};
 
 /// The shortest and longest pause before a command is restarted. The pause doubles each time the
@@ -131,7 +131,7 @@ async fn take_shares(
     };
     let done = tokio::select! {
         error = failed => Err(error.into()),
-        () = commands.pass_on(signals) => Ok(None),
+        () = signals.forward_until_end(&commands.signals) => Ok(None),
         why = broken(context, &args.name, &commands.failures) => Ok(Some(why)),
     };
     worker.stop().await;
@@ -155,16 +155,6 @@ struct Commands {
 }
 
 impl Commands {
-    /// Forwards signals to the commands, until a signal asks this program to exit.
-    async fn pass_on(&self, signals: &mut Signals) {
-        loop {
-            match signals.next().await {
-                signal if asks_to_end(signal) => return,
-                signal => drop(self.signals.send(signal)),
-            }
-        }
-    }
-
     /// Runs a share's command. `Shards` drops this future when the share is lost. Stopping a
     /// process takes time, so the command runs in a spawned task, which outlives this future. The
     /// task learns of the loss when the `oneshot` sender is dropped.

@@ -14,7 +14,7 @@ use crate::context::Context;
 use crate::failure::Failure;
 use crate::output::Object;
 use crate::run::{Ended, run_in_background};
-use crate::signals::{Signals, asks_to_end};
+use crate::signals::Signals;
 use crate::{become_command, hold, log};
 
 /// The exit code with which the command reports an outage: `EX_TEMPFAIL` of `sysexits.h`.
@@ -60,17 +60,9 @@ pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<()
             },
         }
     };
-    let ended = async {
-        loop {
-            match signals.next().await {
-                signal if asks_to_end(signal) => return,
-                signal => drop(handler.signals.send(signal)),
-            }
-        }
-    };
     let done = tokio::select! {
         error = failed => Err(error.into()),
-        () = ended => Ok(()),
+        () = signals.forward_until_end(&handler.signals) => Ok(()),
     };
     // Wait for the running command first, so that the consumer keeps its lock until the command has
     // exited.

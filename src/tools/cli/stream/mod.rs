@@ -16,7 +16,7 @@ use crate::args::stream::{AppendArgs, FollowArgs, ParkedArgs, ReadArgs, StreamCo
 use crate::context::{Context, Done};
 use crate::exit;
 use crate::failure::Failure;
-use crate::output::{Object, Table, escape, reader_gone};
+use crate::output::{Object, Table, escape, while_read};
 
 /// Maximum size of an input file. It is above the limit for an append, even in UTF-16.
 const FILE_BYTES_MAX: u64 = 4 << 20;
@@ -36,11 +36,7 @@ pub async fn run(context: &Context, command: StreamCommand) -> Done {
             args.stream.iter().try_for_each(|stream| check_id("stream", stream))?;
             match args.consumer.clone() {
                 Some(name) => consumer::run(context, name, args).await?,
-                None => tokio::select! {
-                    biased;
-                    done = follow(context, args) => done?,
-                    () = reader_gone() => {}
-                },
+                None => while_read(follow(context, args)).await?,
             }
         }
     }
