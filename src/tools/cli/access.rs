@@ -38,8 +38,7 @@ pub async fn run(context: &Context, command: AccessCommand) -> Done {
         AccessCommand::Status => access.who_am_i().await?.enforced,
     };
     let words = if enforced { "roles are enforced" } else { "roles are not enforced: everybody may do everything" };
-    context.output.either(|| Object::new().field("enforced", enforced), || words.to_owned())?;
-    Ok(exit::DONE)
+    context.finish(|| Object::new().field("enforced", enforced), || words.to_owned())
 }
 
 /// Gives the caller the admin role, and then switches on access control as that admin. The cluster
@@ -132,8 +131,7 @@ pub async fn user(context: &Context, command: UserCommand) -> Done {
             (name, "password changed")
         }
     };
-    context.output.either(|| Object::new().field("user", name.as_str()).field("done", done), || done.to_owned())?;
-    Ok(exit::DONE)
+    context.finish(|| Object::new().field("user", name.as_str()).field("done", done), || done.to_owned())
 }
 
 /// Changes a password. Admins don't need the current password. A user who enters the current
@@ -201,8 +199,7 @@ pub async fn role(context: &Context, command: RoleCommand) -> Done {
             (name, "deleted")
         }
     };
-    context.output.either(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())?;
-    Ok(exit::DONE)
+    context.finish(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())
 }
 
 fn verbs(Rights { read, write, lock, admin }: Rights) -> Vec<&'static str> {
@@ -322,8 +319,7 @@ pub async fn who_am_i(context: &Context) -> Done {
             .field("enforced", me.enforced)
             .field("until_wall_ms", until)
     };
-    context.output.either(object, || format!("{}{}", who_line(&me), until_words(until)))?;
-    Ok(exit::DONE)
+    context.finish(object, || format!("{}{}", who_line(&me), until_words(until)))
 }
 
 fn who_line(me: &WhoAmI) -> String {

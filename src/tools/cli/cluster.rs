@@ -21,14 +21,12 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     let members = match command {
         ClusterCommand::Status => {
             let status = cluster.status(false).await?;
-            context.output.either(|| status_object(&status), || status_lines(&status))?;
-            return Ok(exit::DONE);
+            return context.finish(|| status_object(&status), || status_lines(&status));
         }
         ClusterCommand::Health => return crate::cluster_health::run(context).await,
         ClusterCommand::TransferLeader { id } => {
             let leader = cluster.transfer_leader(id).await?;
-            context.output.either(|| Object::new().field("leader", leader), || format!("node {leader} leads"))?;
-            return Ok(exit::DONE);
+            return context.finish(|| Object::new().field("leader", leader), || format!("node {leader} leads"));
         }
         ClusterCommand::Members { read } => context.reading(read).cluster().members().await?,
         ClusterCommand::Add { id, client, peer } => cluster.add_learner(id, &client, &peer).await?,

@@ -12,7 +12,7 @@ use crate::cluster_status::{reachable, was_removed};
 use crate::exit;
 use crate::failure::Failure;
 use crate::next_step::next_step;
-use crate::output::Output;
+use crate::output::{Object, Output};
 use crate::tokens::Login;
 
 /// The result of a command: its exit code, or why it failed.
@@ -109,6 +109,11 @@ impl Context {
     /// need this client, because they set the freshness in each read's options.
     pub fn reading(&self, read: ReadArgs) -> Client {
         self.client.with_freshness(freshness(read))
+    }
+
+    /// Prints a command's result, as JSON or as text, and ends the command with success.
+    pub fn finish(&self, object: impl FnOnce() -> Object, line: impl FnOnce() -> String) -> Done {
+        self.output.either(object, line).map(|()| exit::DONE)
     }
 
     /// Adds the likely cause to a failure. If access was refused, the cause may be a missing login.

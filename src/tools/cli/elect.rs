@@ -80,8 +80,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
         let object = Object::new().field("name", name.as_str()).field("token", token);
         object.field("session", session_hex(session)).bytes("value", value)
     };
-    context.output.either(object, || format!("proclaimed {}, token {token}", escape(value)))?;
-    Ok(exit::DONE)
+    context.finish(object, || format!("proclaimed {}, token {token}", escape(value)))
 }
 
 async fn observe(context: &Context, name: &str, count: Option<u64>) -> Result<(), Failure> {

@@ -22,8 +22,7 @@ pub async fn run(context: &Context, args: ListArgs) -> Done {
     if args.count {
         let range = context.client.kv().get_with(options(&args, select.options()).count_only()).await?;
         let object = || Object::new().field("count", range.count).field("revision", range.revision);
-        context.output.either(object, || range.count.to_string())?;
-        return Ok(exit::DONE);
+        return context.finish(object, || range.count.to_string());
     }
     let mut wanted = args.limit.unwrap_or(u64::MAX);
     let mut revision = args.revision.unwrap_or(0);

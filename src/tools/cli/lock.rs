@@ -142,8 +142,7 @@ async fn show(context: &Context, name: &str, limit: u32, read: ReadArgs) -> Done
             .field("permits", queue.permits)
             .field("revision", queue.revision)
     };
-    context.output.either(object, || queue_lines(name, &queue))?;
-    Ok(exit::DONE)
+    context.finish(object, || queue_lines(name, &queue))
 }
 
 fn queue_lines(name: &str, queue: &LockDescription) -> String {
@@ -184,8 +183,7 @@ async fn set_permits(context: &Context, name: &str, permits: Option<u32>) -> Don
         Some(permits) => format!("up to {permits} may hold {}", escape(name.as_bytes())),
         None => format!("the clients' --permits applies to {} again", escape(name.as_bytes())),
     };
-    context.output.either(|| Object::new().field("name", name).field("permits", permits), line)?;
-    Ok(exit::DONE)
+    context.finish(|| Object::new().field("name", name).field("permits", permits), line)
 }
 
 fn mode_word(mode: LockMode) -> String {

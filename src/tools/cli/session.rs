@@ -17,8 +17,7 @@ pub async fn run(context: &Context, command: SessionCommand) -> Done {
         SessionCommand::List { read } => list(context, read).await,
         SessionCommand::Show { id, read } => {
             let description = context.reading(read).sessions().describe(id).await?;
-            context.output.either(|| description_object(&description), || description_lines(&description))?;
-            Ok(exit::DONE)
+            context.finish(|| description_object(&description), || description_lines(&description))
         }
         SessionCommand::Close { id } => {
             let deleted = context.client.sessions().close(id).await?;

@@ -4,7 +4,6 @@ use ringfence_patterns::{Force, Health, Service, Upstream};
 
 use crate::args::service::{Action, UpstreamArgs};
 use crate::context::{Context, Done};
-use crate::exit;
 use crate::output::{Object, aligned, escape};
 
 /// Applies the override, if there is one, and shows the state.
@@ -54,6 +53,5 @@ pub async fn run(context: &Context, args: UpstreamArgs) -> Done {
         let rows = rows.into_iter().filter_map(|(title, value)| Some(vec![title.to_owned(), value?]));
         aligned(&[], rows).trim_end().to_owned()
     };
-    context.output.either(object, lines)?;
-    Ok(exit::DONE)
+    context.finish(object, lines)
 }

@@ -2,7 +2,6 @@
 
 use crate::args::zookeeper::{SetAclArgs, ZookeeperCommand};
 use crate::context::{Context, Done};
-use crate::exit;
 use crate::output::Object;
 
 /// Runs a `zookeeper` subcommand.
@@ -11,6 +10,5 @@ pub async fn run(context: &Context, command: ZookeeperCommand) -> Done {
     let acl = acl.into_iter().flat_map(|entries| entries.0).collect();
     let nodes = context.client.set_node_acl(&path, acl, recursive).await?;
     let object = || Object::new().field("path", path.as_str()).field("nodes", nodes);
-    context.output.either(object, || format!("set the ACL of {nodes} node{}", if nodes == 1 { "" } else { "s" }))?;
-    Ok(exit::DONE)
+    context.finish(object, || format!("set the ACL of {nodes} node{}", if nodes == 1 { "" } else { "s" }))
 }

@@ -38,8 +38,7 @@ pub async fn run(context: &Context, command: KvCommand) -> Done {
         KvCommand::Compact { revision } => {
             let newest = context.client.kv().compact(revision).await?;
             let object = || Object::new().field("compacted", revision).field("revision", newest);
-            context.output.either(object, || format!("compacted up to revision {revision}"))?;
-            Ok(exit::DONE)
+            context.finish(object, || format!("compacted up to revision {revision}"))
         }
     }
 }
@@ -66,8 +65,7 @@ async fn put(context: &Context, args: PutArgs) -> Done {
         },
     };
     let prev = args.prev;
-    context.output.either(|| shapes::put(&result, prev), || put_line(&result, args.sequential))?;
-    Ok(exit::DONE)
+    context.finish(|| shapes::put(&result, prev), || put_line(&result, args.sequential))
 }
 
 /// Formats a put's result. Normally prints the revision. For a sequential put, prints only the
@@ -129,12 +127,11 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
         (deleted, _) => (deleted?, 0),
     };
     let object = || shapes::delete(&result, args.prev).field("claims_left", claims_left);
-    context.output.either(object, || match claims_left {
+    context.finish(object, || match claims_left {
         0 => delete_line(&result),
         1 => format!("{}\nleft a claim of a lock or an election", delete_line(&result)),
         left => format!("{}\nleft {left} claims of locks or elections", delete_line(&result)),
-    })?;
-    Ok(exit::DONE)
+    })
 }
 
 fn delete_line(result: &DeleteResult) -> String {

@@ -44,8 +44,7 @@ async fn start(context: &Context, args: StartArgs) -> Done {
     if !args.wait {
         let object = || Object::new().field("name", name.as_str()).field("id", id.as_str()).field("new", run.is_new());
         let line = if run.is_new() { "started" } else { "a run with this id exists; nothing was changed" };
-        context.output.either(object, || line.to_owned())?;
-        return Ok(exit::DONE);
+        return context.finish(object, || line.to_owned());
     }
     let outcome = run.outcome().await?;
     show(context, &args.run).await?;
@@ -71,8 +70,7 @@ async fn signal(context: &Context, args: SignalArgs) -> Done {
     warn_without_workers(context, &runs, name).await;
     let object = Object::new().field("name", name.as_str()).field("id", id.as_str()).field("signal", signal);
     let line = if is_new { "the signal is stored" } else { "the run has this signal already; the first one counts" };
-    context.output.either(|| object.field("new", is_new), || line.to_owned())?;
-    Ok(exit::DONE)
+    context.finish(|| object.field("new", is_new), || line.to_owned())
 }
 
 /// Warns if the saga has no worker. Otherwise, runs that were started under a mistyped name would
