@@ -39,18 +39,12 @@ pub(super) struct Call<'a> {
     upgrade: Option<OnUpgrade>,
 }
 
+#[derive(Debug, thiserror::Error)]
 enum Fault {
+    #[error(transparent)]
     Http(HttpError),
+    #[error("no response in time")]
     Timeout,
-}
-
-impl std::fmt::Display for Fault {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Http(error) => error.fmt(formatter),
-            Self::Timeout => formatter.write_str("no response in time"),
-        }
-    }
 }
 
 impl<'a> Call<'a> {

@@ -75,24 +75,9 @@ impl Route {
     /// Converts a record to a `Route`. Fails if the record has settings that `Route` lacks, because
     /// those settings would be lost if a program stored the `Route` again.
     fn of(record: RouteRecord) -> Result<Self, String> {
-        let whole = record.clone();
-        let route = Self {
-            path: record.path,
-            host: record.host,
-            to: record.to,
-            at: record.at,
-            strip: record.strip,
-            within_ms: record.within_ms,
-            breaker: record.breaker,
-            at_once: record.at_once,
-            per_second: record.per_second,
-            local_per_second: record.local_per_second,
-            jwt: record.jwt,
-            cors: record.cors,
-            cors_credentials: record.cors_credentials,
-        };
-        let is_whole = RouteRecord::from(route.clone()) == whole;
-        is_whole.then_some(route).ok_or_else(|| "a `Route` can't hold its settings; call `Routes::records`".to_owned())
+        // A record's JSON leaves out unset fields, and a `Route` refuses those that it lacks.
+        let route = serde_json::to_value(record).and_then(serde_json::from_value);
+        route.map_err(|_| "a `Route` can't hold its settings; call `Routes::records`".to_owned())
     }
 }
 
