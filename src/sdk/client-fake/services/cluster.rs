@@ -4,8 +4,7 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::cluster_server::Cluster;
 use tonic::{Request, Status};
 
-use super::member::Reply;
-use super::{Member, not_implemented};
+use super::{Member, Reply, not_implemented};
 
 #[tonic::async_trait]
 impl Cluster for Member {

@@ -6,8 +6,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request};
 
-use super::member::Reply;
-use super::{Boxed, Member, not_implemented};
+use super::{Boxed, Member, Reply, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]

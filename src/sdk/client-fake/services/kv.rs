@@ -4,8 +4,7 @@ use ringfence_proto::v1;
 use ringfence_proto::v1::kv_server::Kv;
 use tonic::Request;
 
-use super::member::Reply;
-use super::{Member, not_implemented};
+use super::{Member, Reply, not_implemented};
 
 #[tonic::async_trait]
 impl Kv for Member {

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use ringfence_proto::v1;
 use ringfence_proto::v1::lock_server::Lock;
-use tonic::{Code, Request};
+use tonic::{Code, Request, Status};
 
-use super::member::Reply;
-use super::{Member, not_implemented};
+use super::{Member, Reply, not_implemented};
 use crate::status;
 
 #[tonic::async_trait]
@@ -50,10 +49,7 @@ impl Lock for Member {
                 0 => claim.session_id == request.session_id && claim.suffix == request.suffix,
                 token => claim.token == token,
             });
-            Ok(v1::LockReleaseResponse {
-                header: self.header(),
-                claim: Some(claim.ok_or_else(|| status(Code::FailedPrecondition, "TOKEN_STALE"))?),
-            })
+            released(self, claim)
         })
         .await
     }
@@ -83,10 +79,7 @@ impl Lock for Member {
         self.serve("force_release", async || {
             let request = request.into_inner();
             let claim = self.cluster.release(&request.name, |claim| claim.token == request.token);
-            Ok(v1::LockReleaseResponse {
-                header: self.header(),
-                claim: Some(claim.ok_or_else(|| status(Code::FailedPrecondition, "TOKEN_STALE"))?),
-            })
+            released(self, claim)
         })
         .await
     }
@@ -94,4 +87,9 @@ impl Lock for Member {
     async fn set_permits(&self, _: Request<v1::LockSetPermitsRequest>) -> Reply<v1::LockSetPermitsResponse> {
         not_implemented()
     }
+}
+
+fn released(member: &Member, claim: Option<v1::Claim>) -> Result<v1::LockReleaseResponse, Status> {
+    let claim = claim.ok_or_else(|| status(Code::FailedPrecondition, "TOKEN_STALE"))?;
+    Ok(v1::LockReleaseResponse { header: member.header(), claim: Some(claim) })
 }

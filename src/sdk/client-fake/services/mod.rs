@@ -19,7 +19,7 @@ use ringfence_proto::v1::watch_server::WatchServer;
 use tonic::transport::Server;
 use tonic::transport::server::Router;
 
-use self::member::{Boxed, Member, not_implemented};
+use self::member::{Boxed, Member, Reply, not_implemented};
 use super::{FakeCluster, Script};
 
 pub fn server(id: u64, cluster: Arc<FakeCluster>, script: Arc<Script>) -> Router {

@@ -5,8 +5,7 @@ use ringfence_proto::v1::session_server::Session;
 use tokio_stream::StreamExt as _;
 use tonic::{Request, Response, Streaming};
 
-use super::member::Reply;
-use super::{Boxed, Member, not_implemented};
+use super::{Boxed, Member, Reply, not_implemented};
 
 #[tonic::async_trait]
 impl Session for Member {

@@ -7,8 +7,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::member::Reply;
-use super::{Boxed, Member};
+use super::{Boxed, Member, Reply};
 use crate::Fault;
 
 #[tonic::async_trait]

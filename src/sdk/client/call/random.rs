@@ -17,8 +17,7 @@ pub(crate) fn random_number() -> u64 {
 /// Returns a random number below `end`, or 0 if `end` is 0. It is uniform if `end` is far below
 /// 2^64.
 pub(crate) fn random_below(end: usize) -> usize {
-    let end = u64::try_from(end).unwrap_or(u64::MAX);
-    random_number().checked_rem(end).and_then(|number| usize::try_from(number).ok()).unwrap_or_default()
+    random_number().checked_rem(end as u64).unwrap_or_default() as usize
 }
 
 /// Returns 50–100 % of a pause at random, so that clients that failed together don't retry

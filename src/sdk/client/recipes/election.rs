@@ -219,15 +219,9 @@ impl ObserverTask {
         if std::mem::replace(&mut self.moves, moves) != moves {
             self.last = None;
         }
-        if let Some(last) = &self.last {
-            let same = match (&last.leader, &view.leader) {
-                (None, None) => true,
-                (Some(old), Some(new)) => old.token == new.token && old.value == new.value,
-                _ => false,
-            };
-            if same || view.revision < last.revision {
-                return;
-            }
+        let identity = |view: &LeaderView| view.leader.as_ref().map(|claim| (claim.token, claim.value.clone()));
+        if self.last.as_ref().is_some_and(|last| identity(last) == identity(&view) || view.revision < last.revision) {
+            return;
         }
         self.last = Some(view.clone());
         let _ = self.views.send(Ok(view)).await;

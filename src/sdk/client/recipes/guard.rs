@@ -203,14 +203,11 @@ impl LockGuard {
         if is_gone && !self.repeated {
             guard.disarm();
         }
-        let Err(Failure { error, repeated }) = released else { return Ok(()) };
-        if !is_gone {
-            return Err(error);
-        }
-        match repeated {
+        match released {
+            Ok(_) => Ok(()),
             // An earlier attempt of this call has already released the lock.
-            true => Ok(()),
-            false => Err(error),
+            Err(Failure { repeated: true, .. }) if is_gone => Ok(()),
+            Err(failure) => Err(failure.error),
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::{
-    api::{Claim, Event, EventKind, WatchItem, WatchOptions, Watcher},
+    api::{Claim, Event, EventKind, WatchItem, WatchOptions},
     call::Error,
     session::Client,
 };
@@ -17,26 +17,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(crate) async fn revoked(client: &Client, claim: &Claim) {
     let mut from = claim.token + 1;
     loop {
-        let options = WatchOptions::key(&claim.key).from_revision(from).no_put();
-        let last = match client.watch(options).await {
-            Ok(mut watcher) => {
-                // Check ownership again, because the compacted history may have contained the
-                // deletion, and another cluster may never have had the claim.
-                let owns = match from > claim.token + 1 || client.cluster_changes() > 0 {
-                    true => owns(client, claim).await,
-                    false => Ok(true),
-                };
-                match owns {
-                    Ok(false) => return,
-                    Ok(true) => match ends(&mut watcher).await {
-                        Ok(()) => return,
-                        Err(error) => error,
-                    },
-                    Err(error) => Some(error),
-                }
-            }
-            Err(error) => Some(error),
-        };
+        let Err(last) = watch_from(client, claim, from).await else { return };
         match last {
             // The watch needs the right to read the claim's key, which a holder may lack.
             Some(Error::Refused { .. }) => match client.locks().validate(&claim.name, claim.token).await {
@@ -62,9 +43,15 @@ async fn owns(client: &Client, claim: &Claim) -> Result<bool, Error> {
     Ok(client.kv().get(&claim.key).await?.is_some())
 }
 
-/// Waits until the watched key is deleted. Fails if the watch ends first. The `Err` holds the
+/// Waits until the claim's key is deleted. Fails if the watch ends first. The `Err` holds the
 /// watch's error, if there was one.
-async fn ends(watcher: &mut Watcher) -> Result<(), Option<Error>> {
+async fn watch_from(client: &Client, claim: &Claim, from: u64) -> Result<(), Option<Error>> {
+    let mut watcher = client.watch(WatchOptions::key(&claim.key).from_revision(from).no_put()).await.map_err(Some)?;
+    // Check ownership again, because the compacted history may have contained the deletion, and
+    // another cluster may never have had the claim.
+    if (from > claim.token + 1 || client.cluster_changes() > 0) && !owns(client, claim).await.map_err(Some)? {
+        return Ok(());
+    }
     loop {
         match watcher.next().await {
             Some(Ok(WatchItem::Events(events))) if events.iter().any(is_end) => return Ok(()),

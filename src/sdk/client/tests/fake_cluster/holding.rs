@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_client::{Error, LatchState, Loss, SessionOptions};
-use ringfence_client_fake::{Fault, client, cluster, connected, faults, status};
+use ringfence_client_fake::{Fault, Node, client, cluster, connected, faults, status};
 use tonic::{Code, Status};
 
 use crate::patience::until;
@@ -23,7 +23,7 @@ async fn a_session_is_renewed_although_members_die_or_hang() {
     let (fake, mut nodes, client) = connected().await;
     let options = SessionOptions::new().ttl(Duration::from_secs(3));
     let session = client.open_session(options).await.unwrap();
-    let renewals = |nodes: &[ringfence_client_fake::Node]| nodes.iter().map(|node| node.calls("renew")).sum::<u64>();
+    let renewals = |nodes: &[Node]| nodes.iter().map(|node| node.calls("renew")).sum::<u64>();
     until(&fake, |_| renewals(&nodes) > 0).await;
     nodes[0].kill();
     nodes[1].faults("renew", [Fault::Hang]);
@@ -71,9 +71,7 @@ async fn a_claim_that_arrives_after_the_release_is_withdrawn() {
 async fn a_session_that_cannot_be_renewed_lapses_in_the_client() {
     let (_fake, mut nodes, client) = connected().await;
     let session = client.open_session(short()).await.unwrap();
-    for node in &mut nodes {
-        node.kill();
-    }
+    nodes.iter_mut().for_each(Node::kill);
     assert_eq!(session.lost().await, Loss::Lapsed);
     assert_eq!(session.remaining(), Duration::ZERO);
 }

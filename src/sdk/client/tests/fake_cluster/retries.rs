@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ringfence_client::{Error, RetryPolicy, WatchOptions};
-use ringfence_client_fake::{Fault, builder, client, cluster, connected, faults, no_leader, status};
+use ringfence_client_fake::{Fault, Node, builder, client, cluster, connected, faults, no_leader, status};
 use tonic::{Code, Status};
 
 use crate::patience::within;
@@ -172,9 +172,7 @@ async fn calls_that_were_certainly_not_applied_fail_as_unavailable() {
     assert!(error.is_transient());
     let error = client.open_session(Default::default()).await.unwrap_err();
     assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
-    for node in &mut nodes {
-        node.kill();
-    }
+    nodes.iter_mut().for_each(Node::kill);
     let policy = RetryPolicy { attempts_max: 4, ..RetryPolicy::default() };
     let client = builder(&nodes).retry(policy).build().unwrap();
     let error = client.kv().put("a", "1").await.unwrap_err();
