@@ -19,8 +19,7 @@ use ringfence_proto::v1;
 use ringfence_service::{Freshness, Underway};
 use tonic::{Request, Status};
 
-use super::errors::{invalid, refused};
-use crate::errors::limit_exceeded;
+use super::errors::{invalid, limit_exceeded, refused};
 
 /// The longest wait that a request may ask for: one day. A wait of 0 means no limit.
 pub const WAIT_MS_MAX: u64 = limits::TTL_MS_MAX;

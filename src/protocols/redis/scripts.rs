@@ -3,10 +3,7 @@
 //! Behind a load balancer, a client's `SCRIPT LOAD` and `EVALSHA` can reach different members. So
 //! the cluster also keeps each loaded script for a day.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    fmt::Write as _,
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -21,10 +18,7 @@ pub const SCRIPTS: &str = "redis/script/";
 const ENTRY_BYTES: usize = 256;
 
 pub fn hash_of(source: &[u8]) -> String {
-    Sha1::digest(source).iter().fold(String::with_capacity(40), |mut hash, byte| {
-        let _ = write!(hash, "{byte:02x}");
-        hash
-    })
+    format!("{:x}", Sha1::digest(source))
 }
 
 pub fn key_of_script(hash: &str) -> Bytes {

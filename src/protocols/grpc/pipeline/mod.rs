@@ -247,12 +247,8 @@ impl Calls {
             }
         };
         let method = method(call.as_ref());
-        let span = self
-            .pipeline
-            .services
-            .frontend
-            .service
-            .span(Some(traceparent.as_str()).filter(|trace| !trace.is_empty()), now);
+        let traceparent = Some(traceparent.as_str()).filter(|trace| !trace.is_empty());
+        let span = self.pipeline.services.frontend.service.span(traceparent, now);
         let services = self.pipeline.services_for(span.as_ref().map(|span| span.trace()));
         // If the stream has too many open calls, refuse this call but keep reading, because a
         // cancellation may be queued behind it. Cancelled calls don't count towards the limit,

@@ -11,8 +11,7 @@ use tonic::body::Body;
 use tower::Service as _;
 
 use super::{deadline, early, health, reflection, refusals, router, unary};
-use crate::cluster::Cluster;
-use crate::frontend::Frontend;
+use crate::{cluster::Cluster, frontend::Frontend};
 
 /// The paths of long-running calls: those that wait for other clients, and streams that stay open.
 pub const LASTING: [&str; 9] = [

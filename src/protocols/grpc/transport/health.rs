@@ -7,7 +7,6 @@
 
 use std::pin::Pin;
 
-use crate::errors::Reply;
 use futures::{Stream, StreamExt};
 use ringfence_replica::Stopping;
 use ringfence_service::readiness::Readiness;
@@ -21,6 +20,7 @@ use tonic_health::pb::{
 };
 
 use super::reflection::{REFLECTION_SERVICES, SERVICES};
+use crate::errors::Reply;
 
 /// Whether health checks accept a name: the empty name for the whole server, or a service's name.
 fn is_served(name: &str) -> bool {

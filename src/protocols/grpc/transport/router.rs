@@ -17,8 +17,7 @@ use tonic::transport::{Server, server::Router as Routes};
 
 #[cfg(not(madsim))]
 use super::per_caller::PerCaller;
-use crate::cluster::Cluster;
-use crate::frontend::Frontend;
+use crate::{cluster::Cluster, frontend::Frontend};
 #[cfg(not(madsim))]
 use crate::{limits::PIPELINE_MESSAGE_BYTES_MAX, pipeline::Pipeline};
 

@@ -102,17 +102,10 @@ fn absence(finding: Finding, status: &MemberStatus, statuses: &[MemberStatus], r
 
 pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
     let minutes = now_ms.saturating_sub(since_ms) / 60_000;
-    (minutes * 60_000 >= LONG_WAIT_MS).then(|| Trouble {
-        kind: Kind::Queue,
-        node: None,
-        since_wall_ms: None,
-        severity: Severity::Notice,
-        what: format!("A client has been waiting for a lock for {minutes} minutes"),
-        advice:
-            "See who has it under Locks. If its owner hangs, stop the owner; release the lock by force only if the \
-                 owner's writes are fenced by the token."
-                .to_owned(),
-    })
+    let what = format!("A client has been waiting for a lock for {minutes} minutes");
+    let advice = "See who has it under Locks. If its owner hangs, stop the owner; release the lock by force only if \
+                  the owner's writes are fenced by the token.";
+    (minutes * 60_000 >= LONG_WAIT_MS).then(|| Trouble::new(None, Kind::Queue, Severity::Notice, what, advice))
 }
 
 /// Finds troubles in the members' statuses.
