@@ -1,6 +1,6 @@
 //! Runs watchers together with the writers whose changes they receive.
 
-use std::{future::Future, iter::StepBy, ops::RangeFrom};
+use std::{future::Future, iter::StepBy, ops::RangeFrom, pin::Pin};
 
 use crate::{
     drive::drive,
@@ -28,31 +28,21 @@ where
     A: Future<Output = ()> + Send + 'static,
     B: Future<Output = ()> + Send + 'static,
 {
-    enum Role<A, B> {
-        Watcher(A),
-        Writer(B),
-    }
-
     let clients = watchers.len();
     let everybody = Plan { clients: clients + writers, ..plan.clone() };
     let mut watchers = watchers.into_iter();
-    let worker = |number: usize, meter: Meter| {
-        let role = match watchers.next() {
-            Some(watcher) => Role::Watcher(watch(watcher, meter.clone())),
-            None => {
-                let writer = number.saturating_sub(clients);
-                Role::Writer(write(writer, (writer as u64..).step_by(writers), meter.clone()))
-            }
+    let worker = |number: usize, meter: Meter| -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let Some(watcher) = watchers.next() else {
+            let writer = number.saturating_sub(clients);
+            return Box::pin(write(writer, (writer as u64..).step_by(writers), meter));
         };
-        async move {
-            match role {
-                Role::Watcher(watching) => tokio::select! {
-                    () = watching => {}
-                    () = meter.over() => {}
-                },
-                Role::Writer(writing) => writing.await,
+        let watching = watch(watcher, meter.clone());
+        Box::pin(async move {
+            tokio::select! {
+                () = watching => {}
+                () = meter.over() => {}
             }
-        }
+        })
     };
     let report = drive(&everybody, worker, progress).await;
     Report { clients, ..report }

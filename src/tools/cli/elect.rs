@@ -83,6 +83,7 @@ async fn proclaim(context: &Context, args: ProclaimArgs) -> Done {
     context.finish(object, || format!("proclaimed {}, token {token}", escape(value)))
 }
 
+/// Prints each new leader, until `count` lines have been printed.
 async fn observe(context: &Context, name: &str, count: Option<u64>) -> Result<(), Failure> {
     let mut observer = context.client.election(name).observe();
     let mut left = count.unwrap_or(u64::MAX);

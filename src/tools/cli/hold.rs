@@ -86,7 +86,7 @@ impl Held {
         let claims = self.guard.claims().iter();
         let claims: Vec<_> =
             claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
-        let mut environment = surroundings::set_variables(variable, self.session.id(), &claims);
+        let mut environment = surroundings::variables(variable, self.session.id(), &claims);
         environment.extend(cluster_variables(context));
         let (ended, left_processes) =
             run::run(args, &environment, signals, self.ended(context.output), self.lease_ending()).await?;

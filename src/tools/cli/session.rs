@@ -22,8 +22,7 @@ pub async fn run(context: &Context, command: SessionCommand) -> Done {
         SessionCommand::Close { id } => {
             let deleted = context.client.sessions().close(id).await?;
             let object = || Object::new().field("session", session_hex(id)).field("deleted", deleted);
-            context.output.either(object, || format!("closed; {deleted} keys and claims were deleted with it"))?;
-            Ok(exit::DONE)
+            context.finish(object, || format!("closed; {deleted} keys and claims were deleted with it"))
         }
     }
 }

@@ -30,14 +30,9 @@ struct Surrounding {
 }
 
 /// Returns the environment variables for the child command of a `run` subcommand. The claim's name
-/// is stored in the variable called `variable`.
-pub fn variables(variable: &'static str, name: &str, session: u64, token: u64) -> Vec<(&'static str, String)> {
-    set_variables(variable, session, &[(name.to_owned(), token)])
-}
-
-/// Like [`variables`], but for the names and tokens of a lock set. The variables that hold a single
+/// is stored in the variable called `variable`. For a lock set, the variables that hold a single
 /// name or token describe the set's first lock.
-pub fn set_variables(variable: &'static str, session: u64, set: &[(String, u64)]) -> Vec<(&'static str, String)> {
+pub fn variables(variable: &'static str, session: u64, set: &[(String, u64)]) -> Vec<(&'static str, String)> {
     let session = session_hex(session);
     let mut claims = outer(&|name| std::env::var(name).ok());
     claims.extend(set.iter().cloned().map(|(name, token)| Surrounding { name, session: session.clone(), token }));

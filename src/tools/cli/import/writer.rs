@@ -191,7 +191,7 @@ fn key(op: &Op) -> Bytes {
     }
 }
 
-/// Returns the lock's name if the key is a claim.
+/// Returns the lock's name if the key is a claim: named `NAME/LEASE`, and bound to that lease.
 pub fn name_of_claim(kv: &KeyValue) -> Option<Bytes> {
     let slash = kv.key.iter().rposition(|&byte| byte == b'/').filter(|_| kv.lease > 0)?;
     (kv.key[slash + 1..] == *format!("{:x}", kv.lease).as_bytes()).then(|| kv.key.slice(..slash))

@@ -166,8 +166,11 @@ impl Commands {
     async fn keep_running(self: Arc<Self>, share: Share, lost: oneshot::Receiver<()>) {
         let number = share.number();
         let _running = self.running[number as usize].lock().await;
-        let mut variables =
-            surroundings::variables(surroundings::LOCK, share.lock(), share.session().id(), share.token());
+        let mut variables = surroundings::variables(
+            surroundings::LOCK,
+            share.session().id(),
+            &[(share.lock().to_owned(), share.token())],
+        );
         variables.extend([("RINGFENCE_SHARE", number.to_string()), ("RINGFENCE_SHARES", share.count().to_string())]);
         variables.extend(self.variables.iter().cloned());
         let over = async {
