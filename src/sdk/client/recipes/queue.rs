@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, future::OptionFuture, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
@@ -151,7 +151,7 @@ impl QueueWait<'_> {
                 _ = self.session.lost() => {
                     return Turn::Failed(Error::SessionLost { session: self.session.id() });
                 }
-                () = at(deadline) => return Turn::OutOfTime,
+                Some(()) = OptionFuture::from(deadline.map(|end| sleep_until(end + GRACE))) => return Turn::OutOfTime,
                 Some(ended) = open.next() => ended,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("its health check failed"));
@@ -202,11 +202,4 @@ pub(super) fn unanswered(name: &[u8], cause: &str) -> Error {
 
 fn left(deadline: Option<Instant>) -> Option<Duration> {
     deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
-}
-
-async fn at(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline + GRACE).await,
-        None => std::future::pending().await,
-    }
 }

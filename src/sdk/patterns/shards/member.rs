@@ -4,7 +4,6 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
-    future::pending,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -12,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream};
+use futures::{StreamExt as _, future::OptionFuture, stream};
 use ringfence_client::{
     Client, Compare, Error as ClientError, LockGuard, Op, OpResult, Session, SessionOptions, Token, Txn,
 };
@@ -222,17 +221,11 @@ impl Tenure<'_> {
                 Err(error) => return Err(error),
             };
             failures = 0;
-            let due = async {
-                match until {
-                    Some(until) => sleep_until(until).await,
-                    None => pending().await,
-                }
-            };
             tokio::select! {
                 biased;
                 Some(ended) = self.ended.recv() => self.forget(ended),
                 error = self.view.changed_or_refused() => error?,
-                () = due => {}
+                Some(()) = OptionFuture::from(until.map(sleep_until)) => {}
             }
             sleep(PLAN_PAUSE).await;
         }
