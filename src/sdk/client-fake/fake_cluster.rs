@@ -65,11 +65,6 @@ impl FakeCluster {
         (inner.name, inner.instance) = (Some(name), instance);
     }
 
-    pub(crate) fn identity(&self) -> (u64, u64) {
-        let inner = self.inner();
-        (inner.name.unwrap_or(77), inner.instance)
-    }
-
     pub fn level(&self) -> u32 {
         self.inner().level
     }
@@ -161,20 +156,11 @@ impl FakeCluster {
 
     /// Ends a session and its claims; returns the number of claims.
     pub fn close(&self, id: u64) -> Result<u64, Status> {
-        let gone: Vec<(Bytes, u64)> = {
-            let mut inner = self.inner();
-            if inner.sessions.remove(&id).is_none() {
-                return Err(status(Code::NotFound, "SESSION_UNKNOWN"));
-            }
-            let queues = inner.queues.iter();
-            queues
-                .flat_map(|(name, claims)| claims.iter().map(|claim| (name.clone(), claim)))
-                .filter(|(_, claim)| claim.session_id == id)
-                .map(|(name, claim)| (name, claim.token))
-                .collect()
-        };
-        for (name, token) in &gone {
-            self.release(name, |claim| claim.token == *token);
+        self.inner().sessions.remove(&id).ok_or_else(|| status(Code::NotFound, "SESSION_UNKNOWN"))?;
+        let gone: Vec<v1::Claim> =
+            self.inner().queues.values().flatten().filter(|claim| claim.session_id == id).cloned().collect();
+        for own in &gone {
+            self.release(&own.name, |claim| claim.token == own.token);
         }
         self.changed.notify_waiters();
         Ok(gone.len() as u64)
@@ -274,12 +260,6 @@ impl Inner {
 }
 
 pub fn header(cluster: &FakeCluster, id: u64) -> Option<v1::ResponseHeader> {
-    let (cluster_id, instance_id) = cluster.identity();
-    Some(v1::ResponseHeader {
-        cluster_id,
-        instance_id,
-        node_id: id,
-        revision: cluster.revision(),
-        term: cluster.term(),
-    })
+    let Inner { name, instance, revision, term, .. } = *cluster.inner();
+    Some(v1::ResponseHeader { cluster_id: name.unwrap_or(77), instance_id: instance, node_id: id, revision, term })
 }

@@ -45,9 +45,7 @@ impl Front {
                 tokio::spawn(pass_on(stream, behind, others.clone()));
             }
         });
-        let nodes = [node];
-        let client = builder(&nodes).build().unwrap();
-        let [node] = nodes;
+        let client = builder(std::slice::from_ref(&node)).build().unwrap();
         Self { world: cluster, node, client, links }
     }
 

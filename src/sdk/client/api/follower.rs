@@ -29,7 +29,7 @@ use crate::{
         Backoff, Cause, Dispatcher, Distrust, Error, Known, Origin, Result, Revision, Subject, Toward, Trouble,
         Verdict, classify,
     },
-    wire::{Address, Answers, millis},
+    wire::{Address, millis},
 };
 
 /// The longest interval between progress reports. The task switches to another member if the
@@ -212,9 +212,10 @@ impl Follower {
         loop {
             let answer = tokio::select! {
                 biased;
-                answer = next(&mut answers) => match answer {
-                    Ok(answer) => answer,
-                    Err(end) => return end,
+                answer = answers.next() => match answer {
+                    Some(Ok(answer)) => answer,
+                    Some(Err(status)) => return stream_end(&status),
+                    None => return StreamEnd::Broken(Trouble::member("the stream of a watch ended")),
                 },
                 () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("its health check failed")),
                 never = &mut asking => match never {},
@@ -436,14 +437,6 @@ async fn ask_for_progress(signals: Arc<Signals>, requests: &mpsc::Sender<v1::Wat
         let request = Some(v1::watch_request::Request::Progress(v1::WatchProgressRequest {}));
         // Ignore a failed send: the task that reads the answers notices a broken stream.
         let _ = requests.send(v1::WatchRequest { request }).await;
-    }
-}
-
-async fn next(answers: &mut Answers<v1::WatchResponse>) -> Result<v1::WatchResponse, StreamEnd> {
-    match answers.next().await {
-        Some(Ok(answer)) => Ok(answer),
-        Some(Err(status)) => Err(stream_end(&status)),
-        None => Err(StreamEnd::Broken(Trouble::member("the stream of a watch ended"))),
     }
 }
 

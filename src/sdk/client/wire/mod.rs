@@ -34,5 +34,5 @@ pub(crate) use member::{LongCall, Member};
 pub(crate) use millis::millis;
 pub(crate) use pool::Pool;
 pub(crate) use progress::Progress;
-pub(crate) use requests::{Answers, MESSAGE_BYTES_MAX, UnaryRequest};
+pub(crate) use requests::{MESSAGE_BYTES_MAX, UnaryRequest};
 pub(crate) use traces::Traces;

@@ -166,11 +166,8 @@ impl Commands {
     async fn keep_running(self: Arc<Self>, share: Share, lost: oneshot::Receiver<()>) {
         let number = share.number();
         let _running = self.running[number as usize].lock().await;
-        let mut variables = surroundings::variables(
-            surroundings::LOCK,
-            share.session().id(),
-            &[(share.lock().to_owned(), share.token())],
-        );
+        let claims = [(share.lock().to_owned(), share.token())];
+        let mut variables = surroundings::variables(surroundings::LOCK, share.session().id(), &claims);
         variables.extend([("RINGFENCE_SHARE", number.to_string()), ("RINGFENCE_SHARES", share.count().to_string())]);
         variables.extend(self.variables.iter().cloned());
         let over = async {
