@@ -12,7 +12,11 @@ use tokio::{
     process::{Child, ChildStdout, Command},
 };
 
-use super::{TestCluster, binaries, raw::text, wait::within};
+use super::{
+    TestCluster, binaries,
+    raw::text,
+    wait::{poll, within},
+};
 
 /// A program's standard output, line by line.
 pub type Printed = Lines<BufReader<ChildStdout>>;
@@ -121,6 +125,16 @@ impl Cli {
         let mut child = self.command(&[&["--json"], arguments].concat()).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(child.stdout.take().unwrap()).lines();
         (child, lines)
+    }
+
+    /// Repeats a command until it succeeds.
+    pub async fn until_succeeds(&self, arguments: &[&str]) {
+        poll(&arguments.join(" "), async || self.run(arguments).await, |output| output.status.success()).await;
+    }
+
+    /// Repeats a command until the object that it prints satisfies `holds`.
+    pub async fn until_prints(&self, arguments: &[&str], holds: impl Fn(&Value) -> bool) {
+        poll(&arguments.join(" "), async || self.object(arguments).await, holds).await;
     }
 }
 

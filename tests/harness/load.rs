@@ -22,7 +22,7 @@ use super::history_check::check_history;
 use crate::{
     TestCluster,
     raw::text,
-    wait::{until, within},
+    wait::{poll, within},
 };
 
 /// The contended lock.
@@ -93,11 +93,7 @@ impl Load {
     /// works.
     pub async fn progress(&self, turns: u64) {
         let goal = self.shared.turns.load(Ordering::SeqCst) + turns;
-        until("the clients to get on with their work", async || {
-            let done = self.shared.turns.load(Ordering::SeqCst);
-            if done >= goal { Ok(()) } else { Err(format!("{done} of {goal} turns are done")) }
-        })
-        .await;
+        poll(&format!("{goal} turns"), async || self.shared.turns.load(Ordering::SeqCst), |done| *done >= goal).await;
     }
 
     /// Stops the clients, and checks everything: the clients' calls, the watcher's events, and the
@@ -112,12 +108,7 @@ impl Load {
         }
         // The clients have released their locks, and abandoned sessions expire. After that, the
         // state no longer changes.
-        until("all sessions to be gone", async || {
-            let status =
-                test_cluster.raw(test_cluster.ids()[0]).status().await.map_err(|status| format!("{status:?}"))?;
-            if status.sessions == 0 { Ok(()) } else { Err(format!("{} are there", status.sessions)) }
-        })
-        .await;
+        test_cluster.until_status(test_cluster.ids()[0], "no sessions", |status| status.sessions == 0).await;
         let (recorder, client) = (&self.shared.recorder, connect(&self.endpoints));
         let last = record_put(recorder, WATCHER, &client.kv(), END, "end").await;
         assert!(matches!(last, Ended::Ok(_)), "the last write of all: {last:?}");

@@ -18,6 +18,8 @@ use tonic::{
 };
 use tonic_types::StatusExt;
 
+use super::wait::poll;
+
 /// Clients for all services of one node, on one connection.
 #[derive(Clone, Debug)]
 pub struct Raw {
@@ -172,6 +174,11 @@ impl Raw {
     pub async fn status(&mut self) -> Result<MemberStatus, Status> {
         let answer = self.cluster.status(ClusterStatusRequest { local: true }).await?.into_inner();
         answer.members.into_iter().next().ok_or_else(|| Status::internal("a local status without a member"))
+    }
+
+    /// Waits until this many claims wait for a lock, and returns its queue.
+    pub async fn until_waiting(&mut self, name: &str, count: u64) -> LockDescribeResponse {
+        poll("the queue's length", async || self.queue(name).await.unwrap(), |queue| queue.waiting == count).await
     }
 }
 

@@ -8,9 +8,16 @@ use std::{
 
 use ringfence_client::Client;
 use ringfence_cluster::{Builder, Cluster, Node};
+use ringfence_proto::v1::MemberStatus;
 use ringfence_simulation::history::{Applied, Recorder};
 
-use super::{binaries, history_check::check_history, raw::Raw, tls, wait::until};
+use super::{
+    binaries,
+    history_check::check_history,
+    raw::Raw,
+    tls,
+    wait::{poll, until},
+};
 
 /// Running nodes, each with its own data directory. They are killed on drop.
 #[derive(Debug)]
@@ -183,11 +190,22 @@ impl TestCluster {
     /// If it never does.
     pub async fn level(&self) {
         for id in self.ids() {
-            until("the feature level to be raised", async || {
-                let status = self.raw(id).status().await.map_err(|status| format!("{status:?}"))?;
-                if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
-            })
-            .await;
+            self.until_status(id, "a raised feature level", |status| status.cluster_level == status.level).await;
         }
+    }
+
+    /// Waits until a node answers with a status that satisfies `holds`, and returns that status.
+    pub async fn until_status(&self, id: u64, what: &str, holds: impl Fn(&MemberStatus) -> bool) -> MemberStatus {
+        poll(what, async || self.raw(id).status().await, |status| status.as_ref().is_ok_and(&holds)).await.unwrap()
+    }
+
+    /// Waits until a node gives `reason` for not taking part, and returns its whole message.
+    pub async fn until_waits_for(&self, id: u64, reason: &str) -> String {
+        self.until_status(id, reason, |status| status.waits_for.contains(reason)).await.waits_for
+    }
+
+    /// Waits until the end of a node's log contains `words`, and returns that end.
+    pub async fn until_logged(&self, id: u64, words: &str) -> String {
+        poll(words, async || self.node(id).log_tail(1000), |log| log.contains(words)).await
     }
 }

@@ -26,6 +26,15 @@ pub async fn until<T, E: Debug>(what: &str, mut condition: impl AsyncFnMut() -> 
     }
 }
 
+/// Calls `read` until its result satisfies `holds`, and returns that result. Panics like [`until`].
+pub async fn poll<T: Debug>(what: &str, mut read: impl AsyncFnMut() -> T, holds: impl Fn(&T) -> bool) -> T {
+    until(what, async || {
+        let found = read().await;
+        if holds(&found) { Ok(found) } else { Err(found) }
+    })
+    .await
+}
+
 /// Waits for a future that must end by itself.
 ///
 /// # Panics

@@ -6,7 +6,7 @@ use std::{fs, process::Stdio};
 use ringfence_harness::{
     TestCluster, binaries,
     cli::{Cli, Printed, next},
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -26,11 +26,7 @@ fn state(pid: i64) -> Option<(char, i64)> {
 }
 
 async fn until_stopped(pid: i64) {
-    until("the command to be stopped", async || match state(pid) {
-        Some(('T', _)) => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    poll("the command to be stopped", async || state(pid), |state| matches!(state, Some(('T', _)))).await;
 }
 
 fn signal(pid: i64, signal: Signal) {
@@ -144,11 +140,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
     until_stopped(command).await;
     let mut keys = shell.stdin.take().unwrap();
     tokio::io::AsyncWriteExt::write_all(&mut keys, b"on\n").await.unwrap();
-    until("the command to read", async || match state(command) {
-        Some(('S', _)) => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    poll("the command to read", async || state(command), |state| matches!(state, Some(('S', _)))).await;
     tokio::io::AsyncWriteExt::write_all(&mut keys, b"\x04").await.unwrap();
     assert!(within("the shell to end", shell.wait()).await.unwrap().success());
 }
@@ -230,11 +222,7 @@ async fn waits_survive_outages_and_candidates_campaign_again() {
     let waiting = cli.command(&["lock", "run", "l", "--ttl", "3s", "--wait", "10m", "--", "echo", "ran"]);
     let endless = cli.command(&["lock", "run", "l", "--ttl", "3s", "--", "echo", "ran"]);
     let waiting = [waiting, endless].map(|mut command| command.stdout(Stdio::piped()).spawn().unwrap());
-    until("both to wait", async || match cli.object(&["lock", "show", "l"]).await {
-        queue if queue["waiting"] == 2 => Ok(()),
-        queue => Err(queue),
-    })
-    .await;
+    cli.until_prints(&["lock", "show", "l"], |queue| queue["waiting"] == 2).await;
     let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
     let (candidate, mut led) =
         cli.start(&["elect", "run", "e", "--value", "v", "--ttl", "3s", "--", "sh", "-c", &leading]);
@@ -287,11 +275,7 @@ async fn a_candidate_with_a_wait_limit_exits_when_another_takes_over() {
         cli.start(&["elect", "run", "e", "--value", "v", "--wait", "0s", "--", "sh", "-c", WAITING]);
     pid(&mut led).await;
     let (_other, mut lines) = cli.start(&["lock", "acquire", "e"]);
-    until("another one to wait", async || match cli.object(&["lock", "show", "e"]).await {
-        queue if queue["waiting"] == 1 => Ok(()),
-        queue => Err(queue),
-    })
-    .await;
+    cli.until_prints(&["lock", "show", "e"], |queue| queue["waiting"] == 1).await;
     let token = cli.object(&["elect", "leader", "e"]).await["leader"]["token"].to_string();
     cli.text(&["elect", "resign", "e", "--token", &token, "--force"]).await;
     next(&mut lines).await;

@@ -12,7 +12,7 @@ use ringfence_harness::{
     cli::{Cli, next},
     etcd::{Etcd, Lease, Way},
     real_etcd::Programs,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use serde_json::Value;
 use tonic::{Request, transport::Channel};
@@ -49,11 +49,7 @@ async fn keys_leases_and_locks_move_in_while_they_are_used() {
         let etcd = etcd.clone();
         async move { etcd.acquire(Way::Transactions, "/locks/a", &waiter).await.map(|held| (held, waiter)) }
     });
-    until("both to queue", async || {
-        let queue = there.object(&["lock", "show", "/locks/a"]).await;
-        if queue["waiting"] == 1 { Ok(()) } else { Err(queue) }
-    })
-    .await;
+    there.until_prints(&["lock", "show", "/locks/a"], |queue| queue["waiting"] == 1).await;
 
     let from = old.endpoints().join(",");
     let (mut import, mut lines) = here.start(&["import", "etcd", "--from", &from]);
@@ -256,11 +252,7 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     kv().put(by(&token, PutRequest { key: "after".into(), ..Default::default() })).await.unwrap();
     let followed = next(&mut lines).await;
     assert!(followed["event"] == "followed", "it doesn't begin again: {followed}");
-    until("the key to follow", async || {
-        let keys = keys(&here).await;
-        if keys.contains_key("after") { Ok(()) } else { Err(keys) }
-    })
-    .await;
+    poll("the key to follow", async || keys(&here).await, |keys| keys.contains_key("after")).await;
     import.kill().await.unwrap();
     // The switch must finish even though the source is idle. That is hard, because etcd sends
     // nothing to a watch that starts after etcd's newest revision.

@@ -104,11 +104,7 @@ async fn a_job_succeeds_once_over_killed_machines_and_killed_leaders() {
     // The other callers wait for the first caller. Their TTL is long enough to outlast all leader
     // elections in this test.
     let others: Vec<Child> = (0..4).map(|_| fleet.call(&["--ttl", "1m"])).collect();
-    until("the others to wait", async || {
-        let queue = fleet.cli.object(&["lock", "show", "nightly/1"]).await;
-        if queue["waiting"] == 4 { Ok(()) } else { Err(queue) }
-    })
-    .await;
+    fleet.cli.until_prints(&["lock", "show", "nightly/1"], |queue| queue["waiting"] == 4).await;
     let leader = cluster.leader().await;
     cluster.node(leader).kill().await.unwrap();
     doomed.kill().await.unwrap();

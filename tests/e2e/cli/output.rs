@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, process::Stdio};
 use ringfence_harness::{
     TestCluster,
     cli::{Cli, next},
-    wait::{until, within},
+    wait::{poll, within},
 };
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -156,26 +156,11 @@ async fn the_cluster() {
     assert_eq!(cli.objects(&["cluster", "members"]).await.len(), 3);
     let heir = leader % 3 + 1;
     // On a busy machine another member may win the election. The command then fails and is retried.
-    until("the heir to lead", async || {
-        let asked = cli.run(&["cluster", "transfer-leader", &heir.to_string()]).await;
-        if asked.status.success() { Ok(()) } else { Err(asked) }
-    })
-    .await;
-    until("the members to follow it", async || {
-        let status = cli.object(&["cluster", "status"]).await;
-        if status["leader"] == heir { Ok(()) } else { Err(status) }
-    })
-    .await;
+    cli.until_succeeds(&["cluster", "transfer-leader", &heir.to_string()]).await;
+    cli.until_prints(&["cluster", "status"], |status| status["leader"] == heir).await;
 
     cluster.node(heir).kill().await.unwrap();
-    until("the others to elect", async || {
-        let status = cli.object(&["cluster", "status"]).await;
-        match status["leader"].as_u64() {
-            Some(now) if now != heir => Ok(()),
-            _ => Err(status),
-        }
-    })
-    .await;
+    cli.until_prints(&["cluster", "status"], |status| status["leader"].as_u64().is_some_and(|now| now != heir)).await;
     let status = cli.object(&["cluster", "status"]).await;
     let unreachable = status["members"].as_array().unwrap().iter().find(|one| one["id"] == heir).unwrap().clone();
     assert_eq!(unreachable["reachable"], false);
@@ -227,11 +212,8 @@ async fn a_program_without_a_login_learns_how_to_get_one() {
     assert!(next(&mut lines).await["until_wall_ms"].as_u64().unwrap() > first);
     let by = |file: &std::path::Path| ["--credentials".to_owned(), file.to_str().unwrap().to_owned()];
     let [option, file] = by(&stale);
-    let ended = until("the end of a token", async || {
-        let output = cli.run(&["--json", &option, &file, "kv", "list"]).await;
-        if output.status.success() { Err(output) } else { Ok(output) }
-    })
-    .await;
+    let list = async || cli.run(&["--json", &option, &file, "kv", "list"]).await;
+    let ended = poll("the end of a token", list, |output| !output.status.success()).await;
     assert!(String::from_utf8_lossy(&ended.stderr).contains("the login of alice ended at"), "{ended:?}");
     let [option, file] = by(&fresh);
     cli.text(&[&option, &file, "kv", "list"]).await;

@@ -6,7 +6,7 @@ use std::fs;
 use ringfence_harness::{
     TestCluster,
     raw::{Raw, bytes, put, text},
-    wait::{until, within},
+    wait::{poll, within},
 };
 use ringfence_proto::v1::{watch_request::Request, watch_response::Response, *};
 use tokio::{
@@ -215,11 +215,7 @@ async fn ten_thousand_connections_opened_and_dropped() {
     while let Some(done) = open.join_next().await {
         done.unwrap();
     }
-    until("the server to let go of them", async || {
-        let now = open_files(&cluster);
-        if now <= before + 10 { Ok(()) } else { Err((before, now)) }
-    })
-    .await;
+    poll(&format!("about {before} open files again"), async || open_files(&cluster), |now| *now <= before + 10).await;
     assert_eq!(node.get("k").await.unwrap().as_deref(), Some("v"));
     let mut fresh = cluster.raw(1);
     fresh.put("k", "w").await.unwrap();

@@ -134,11 +134,7 @@ async fn a_member_that_was_removed_while_it_was_down_says_so() {
     let status = cli.text(&["cluster", "status"]).await;
     assert!(status.lines().next().unwrap().contains(&format!("node {removed} was removed")), "{status}");
     assert_eq!(refusal(cluster.raw(removed).put("k", "v").await).1, "NO_LEADER");
-    until("the log to say it", async || {
-        let log = cluster.node(removed).log_tail(200);
-        if log.contains("was removed") { Ok(()) } else { Err(log) }
-    })
-    .await;
+    cluster.until_logged(removed, "was removed").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -115,8 +115,9 @@ pub async fn behind_firewalls(builder: Builder) -> (TestCluster, Vec<Firewall>) 
 
 /// Waits until a member's `/readyz` response contains `words`.
 pub async fn readyz_says(cluster: &TestCluster, id: u64, words: &str) {
+    let code = if words == "ok\n" { 200 } else { 503 };
     until(words, async || match http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await {
-        Ok(answer) if answer.body.contains(words) && (answer.code == 200) == (words == "ok\n") => Ok(()),
+        Ok(answer) if answer.body.contains(words) && answer.code == code => Ok(()),
         other => Err(other),
     })
     .await;

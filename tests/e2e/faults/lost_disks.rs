@@ -3,7 +3,9 @@
 //! operator.
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, cli::Cli, http, load::Load, wait::until};
+use ringfence_harness::{TestCluster, cli::Cli, load::Load, wait::until};
+
+use super::firewall::readyz_says;
 
 /// The number of times that the lock must be taken and released to show that the cluster works.
 const TURNS: u64 = 10;
@@ -15,11 +17,6 @@ async fn lose_disk(cluster: &TestCluster, id: u64) {
     }
     std::fs::remove_dir_all(cluster.node(id).data()).unwrap();
     cluster.node(id).spawn().unwrap();
-}
-
-/// Returns the `waits_for` field of a member's status.
-async fn waits_for(cluster: &TestCluster, id: u64) -> String {
-    cluster.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,11 +42,7 @@ async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
         let (node, number) = (cluster.node(id), id.to_string());
         node.spawn().unwrap();
         cli.text(&["cluster", "add", &number, "--client", node.client_address(), "--peer", node.peer_address()]).await;
-        until("its promotion", async || {
-            let promoted = cli.run(&["cluster", "promote", &number]).await;
-            if promoted.status.success() { Ok(()) } else { Err(promoted) }
-        })
-        .await;
+        cli.until_succeeds(&["cluster", "promote", &number]).await;
     }
     // Pause the other members, to imitate the time before they notice that their leader is gone.
     for id in [2, 3] {
@@ -83,11 +76,7 @@ async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
     cluster.node(leader).kill().await.unwrap();
     lose_disk(&cluster, empty).await;
     cluster.node(late).spawn().unwrap();
-    until("the empty member to name the one that is missing", async || {
-        let waits_for = waits_for(&cluster, empty).await;
-        if waits_for.contains(&format!("member {leader} ")) { Ok(()) } else { Err(waits_for) }
-    })
-    .await;
+    cluster.until_waits_for(empty, &format!("member {leader} ")).await;
     for id in [late, empty] {
         assert!(
             cluster.raw(id).put("k", "another").await.is_err(),
@@ -103,7 +92,7 @@ async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
         let mut node = cluster.raw(id);
         assert_eq!(node.get("k").await.unwrap().as_deref(), Some("acknowledged"));
         assert!(node.owns("l", held.token).await.unwrap());
-        assert_eq!(waits_for(&cluster, id).await, "");
+        assert_eq!(node.status().await.unwrap().waits_for, "");
     }
     client = cluster.raw(empty);
     let other = client.open(60_000).await.unwrap();
@@ -118,13 +107,7 @@ async fn a_cluster_is_founded_when_all_founders_have_run() {
     }
     let cli = Cli::of(&cluster);
     for id in [1, 2] {
-        until("the missing founder to be named", async || {
-            let ready = http::ask(cluster.node(id).http_address().unwrap(), "GET", "/readyz").await;
-            let ready = ready.map_err(|error| error.to_string())?;
-            let named = ready.code == 503 && ready.body.contains("member 3 ");
-            if named { Ok(()) } else { Err(format!("{ready:?}")) }
-        })
-        .await;
+        readyz_says(&cluster, id, "member 3 ").await;
     }
     for command in [&["kv", "put", "a", "b"][..], &["watch", "a"]] {
         let refused = cli.fails(69, &[&["--timeout", "3s"], command].concat()).await;
@@ -162,11 +145,7 @@ async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
 async fn an_empty_member_that_reaches_nobody_does_not_suggest_found_without() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(3));
     cluster.node(1).spawn().unwrap();
-    let reported = until("the others to be named", async || {
-        let reported = waits_for(&cluster, 1).await;
-        if reported.contains("member 3 ") { Ok(reported) } else { Err(reported) }
-    })
-    .await;
+    let reported = cluster.until_waits_for(1, "member 3 ").await;
     assert!(reported.contains("lost its disk") && !reported.contains("--found-without"), "{reported}");
 }
 
@@ -191,11 +170,7 @@ async fn a_replaced_disk_and_a_member_that_missed_a_write_are_no_majority() {
     for id in [2, 3] {
         cluster.node(id).spawn().unwrap();
     }
-    until("the former disk to be refused", async || {
-        let waits_for = waits_for(&cluster, 2).await;
-        if waits_for.contains("disk that was replaced") { Ok(()) } else { Err(waits_for) }
-    })
-    .await;
+    cluster.until_waits_for(2, "disk that was replaced").await;
     assert!(cluster.raw(3).get("k").await.is_err(), "member 3 has no majority");
 
     cluster.node(2).kill().await.unwrap();
@@ -216,11 +191,8 @@ async fn a_disk_may_return_until_another_is_readmitted() {
     node.kill().await.unwrap();
     std::fs::rename(node.data(), &unmounted).unwrap();
     node.spawn().unwrap();
-    until("the leader to begin a readmission, which has no majority", async || {
-        let log = cluster.node(leader).log_tail(1000);
-        if log.contains("it is sent a snapshot first") { Ok(()) } else { Err(log) }
-    })
-    .await;
+    // The leader begins a readmission, which has no majority.
+    cluster.until_logged(leader, "it is sent a snapshot first").await;
     node.kill().await.unwrap();
     std::fs::remove_dir_all(node.data()).unwrap();
     std::fs::rename(&unmounted, node.data()).unwrap();

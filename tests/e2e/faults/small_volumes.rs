@@ -37,14 +37,6 @@ async fn overwrite(cluster: &TestCluster, mib: u64) {
     assert!(until("a read", async || node.get("k").await).await == Some(value));
 }
 
-async fn says(cluster: &TestCluster, words: &str) {
-    until(words, async || {
-        let log = cluster.node(1).log_tail(500);
-        if log.contains(words) { Ok(()) } else { Err(log) }
-    })
-    .await;
-}
-
 #[tokio::test]
 async fn a_small_state_takes_more_writes_than_its_volume_holds() {
     let Some((cluster, _)) = on_volume(TestCluster::steady(1)).await else { return };
@@ -60,8 +52,8 @@ async fn a_full_member_frees_its_own_space() {
     }
     let system = rustix::fs::statvfs(&volume).unwrap();
     fs::write(volume.join(".other"), vec![1; (system.f_bavail * system.f_frsize - 15 * MIB) as usize]).unwrap();
-    says(&cluster, "the disk is full").await;
-    says(&cluster, "trimmed its log").await;
+    cluster.until_logged(1, "the disk is full").await;
+    cluster.until_logged(1, "trimmed its log").await;
     overwrite(&cluster, 12).await;
 }
 
@@ -71,7 +63,7 @@ async fn a_member_without_inodes_names_them_and_waits() {
     let others = volume.join(".others");
     fs::create_dir(&others).unwrap();
     assert!((0..100).any(|name| fs::write(others.join(name.to_string()), "").is_err()));
-    says(&cluster, "inodes").await;
+    cluster.until_logged(1, "inodes").await;
     fs::remove_dir_all(others).unwrap();
     overwrite(&cluster, 3).await;
 }

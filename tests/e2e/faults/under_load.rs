@@ -107,21 +107,12 @@ async fn a_node_comes_back_after_its_log_was_purged() {
     // The stopped node can't report its last log index, but the leader's last index is an upper
     // bound for it.
     let has = cluster.raw(leader).status().await.unwrap().last_log_index;
-    until("the others to forget what it needs", async || {
-        let mut purged = Vec::new();
-        for id in cluster.ids().into_iter().filter(|id| *id != late) {
-            purged.push(cluster.raw(id).status().await.map_err(|status| format!("{status:?}"))?.purged_index);
-        }
-        if purged.iter().all(|purged| *purged > has) { Ok(()) } else { Err(format!("{purged:?} of {has}")) }
-    })
-    .await;
+    for id in cluster.ids().into_iter().filter(|id| *id != late) {
+        cluster.until_status(id, &format!("a purge beyond entry {has}"), |status| status.purged_index > has).await;
+    }
     load.progress(TURNS).await;
     cluster.revive(late).await;
-    until("the late one to have caught up", async || {
-        let applied = cluster.raw(late).status().await.map_err(|status| format!("{status:?}"))?.applied_index;
-        if applied > has { Ok(()) } else { Err(format!("it has applied {applied}, and had {has} at most")) }
-    })
-    .await;
+    cluster.until_status(late, &format!("an entry after {has}"), |status| status.applied_index > has).await;
     // The node counts toward the quorum again: with another node down, writes succeed only with
     // this node's help.
     let other = cluster.ids().into_iter().find(|id| ![late, leader].contains(id)).unwrap();

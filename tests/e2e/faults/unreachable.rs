@@ -9,6 +9,7 @@ use ringfence_cluster::{
     settings::NodeSettings,
 };
 use ringfence_harness::{TestCluster, cli::Cli, raw::refusal, wait::until};
+use serde_json::Value;
 
 /// Starts a node with a separate data directory, after `change` has edited its settings.
 fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
@@ -20,18 +21,15 @@ fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut No
     node.spawn().unwrap();
 }
 
+async fn member_is(cli: &Cli, id: u64, holds: impl Fn(&Value) -> bool) {
+    let is_it = |member: &Value| member["id"] == id && holds(member);
+    cli.until_prints(&["cluster", "status"], |status| status["members"].as_array().unwrap().iter().any(is_it)).await;
+}
+
 /// Waits until `cluster status` reports that member `id` is unreachable, with `words` in the
 /// reason.
 async fn reported(cli: &Cli, id: u64, words: &str) {
-    until(words, async || {
-        let status = cli.object(&["cluster", "status"]).await;
-        let member = status["members"].as_array().unwrap().iter().find(|member| member["id"] == id).cloned().unwrap();
-        match member["error"].as_str() {
-            Some(error) if error.contains(words) => Ok(()),
-            _ => Err(member),
-        }
-    })
-    .await;
+    member_is(cli, id, |member| member["error"].as_str().is_some_and(|error| error.contains(words))).await;
 }
 
 fn secure(settings: &mut NodeSettings, certs: &Path) {
@@ -70,13 +68,7 @@ async fn the_status_says_why_a_member_is_not_reached() {
     cluster.node(id).kill().await.unwrap();
 
     spawn(&cluster, id, "own", |_| {});
-    until("the member to be reached", async || {
-        let status = cli.object(&["cluster", "status"]).await;
-        let reached =
-            status["members"].as_array().unwrap().iter().any(|one| one["id"] == id && one["reachable"] == true);
-        if reached { Ok(()) } else { Err(status) }
-    })
-    .await;
+    member_is(&cli, id, |member| member["reachable"] == true).await;
     cluster.node(id).pause().await.unwrap();
     reported(&cli, id, "no answer").await;
 }
@@ -104,11 +96,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
     // Wait for the feature level to be raised. After that, the cluster appends no entries by
     // itself.
-    until("the feature level to be raised", async || {
-        let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
-        if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
-    })
-    .await;
+    cluster.until_status(1, "a raised feature level", |status| status.cluster_level == status.level).await;
     let log = cluster.raw(1).status().await.unwrap().last_log_index;
     for (client, peer, why) in [
         (client.clone(), own.1.clone(), "node 1"),
@@ -137,11 +125,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     assert_eq!(cluster.raw(1).status().await.unwrap().last_log_index, log, "nothing came into the log");
 
     cli.text(&["cluster", "add", &new.to_string(), "--client", &own.0, "--peer", &own.1]).await;
-    until("the learner to have the log", async || {
-        let status = cluster.raw(new).status().await.map_err(|status| format!("{status:?}"))?;
-        if status.applied_index > log { Ok(()) } else { Err(format!("{status:?}")) }
-    })
-    .await;
+    cluster.until_status(new, "the learner to have the log", |status| status.applied_index > log).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -158,11 +142,7 @@ async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
     assert!(!again.status.success() && reported.contains("removed and added again"), "{reported}");
     cli.text(&["cluster", "remove", &id]).await;
     cli.text(&["cluster", "add", &id, "--client", &client, "--peer", &peer]).await;
-    until("the learner to be promoted", async || {
-        let promoted = cli.run(&["cluster", "promote", &id]).await;
-        if promoted.status.success() { Ok(()) } else { Err(promoted) }
-    })
-    .await;
+    cli.until_succeeds(&["cluster", "promote", &id]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

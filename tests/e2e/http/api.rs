@@ -4,7 +4,7 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
     http::{self, Answer},
-    wait::{until, within},
+    wait::{poll, within},
 };
 use serde_json::Value;
 use tokio::{
@@ -38,6 +38,10 @@ fn json(answer: &Answer) -> Value {
     serde_json::from_str(&answer.body).unwrap_or_else(|error| panic!("{error}: {answer:?}"))
 }
 
+async fn get(address: &str, path: &str) -> Value {
+    json(&send(address, &format!("GET {path}"), "").await)
+}
+
 #[tokio::test]
 async fn keys_are_written_read_and_listed_over_http() {
     let (cluster, address) = one_member().await;
@@ -58,12 +62,12 @@ async fn keys_are_written_read_and_listed_over_http() {
     assert_eq!(send(&address, "GET /v1/kv/config/colour", "").await.body, "red");
 
     send(&address, "PUT /v1/kv/config/gr%C3%B6%C3%9Fe%201", "x").await;
-    let page = json(&send(&address, "GET /v1/kv/config/?limit=1", "").await);
+    let page = get(&address, "/v1/kv/config/?limit=1").await;
     assert_eq!((page["keys"].as_array().unwrap().len(), page["keys"][0]["value"].as_str()), (1, Some("red")));
     let next = page["next"].as_str().unwrap();
     let page = json(&send(&address, &format!("GET {next}"), "").await);
     assert_eq!((page["keys"][0]["key"].as_str(), page["next"].is_null()), (Some("config/größe 1"), true));
-    let versions = json(&send(&address, "GET /v1/kv/config/colour?history", "").await);
+    let versions = get(&address, "/v1/kv/config/colour?history").await;
     assert_eq!(versions["versions"].as_array().unwrap().len(), 2);
 
     assert_eq!(send(&address, "DELETE /v1/kv/config/", "").await.code, 400, "all at once must be meant");
@@ -102,7 +106,7 @@ async fn a_lock_lasts_as_long_as_its_request() {
     line(&mut holder, |line| line.is_empty()).await.expect("an answer");
     line(&mut holder, is_token).await.expect("a chunk");
     let token: u64 = line(&mut holder, is_token).await.unwrap().parse().unwrap();
-    let shown = json(&send(&address, "GET /v1/locks/jobs%2Fnightly", "").await);
+    let shown = get(&address, "/v1/locks/jobs%2Fnightly").await;
     assert_eq!((shown["owners"][0]["token"].as_u64(), shown["owning"].as_u64()), (Some(token), Some(1)));
     let refused = send(&address, "POST /v1/locks/jobs/nightly/hold?wait=0", "").await;
     assert_eq!((refused.code, json(&refused)["reason"].as_str()), (409, Some("LOCK_HELD")));
@@ -112,29 +116,18 @@ async fn a_lock_lasts_as_long_as_its_request() {
         assert!(line(&mut holder, |line| line == token.to_string()).await.is_some());
     }
     drop(holder);
-    until("the lock to be free", async || {
-        let shown = json(&send(&address, "GET /v1/locks/jobs/nightly", "").await);
-        if shown["owning"] == 0 { Ok(()) } else { Err(shown) }
-    })
-    .await;
+    poll("the lock to be free", async || get(&address, "/v1/locks/jobs/nightly").await, |it| it["owning"] == 0).await;
 
     // If the claim is taken away, the server aborts the response.
     let mut holder = open(&address, "POST /v1/elections/leader/hold").await;
-    until("a leader", async || {
-        let election = json(&send(&address, "GET /v1/elections/leader", "").await);
-        if election["leader"].is_object() { Ok(()) } else { Err(election) }
-    })
-    .await;
-    let election = json(&send(&address, "GET /v1/elections/leader", "").await);
+    poll("a leader", async || get(&address, "/v1/elections/leader").await, |it| it["leader"].is_object()).await;
+    let election = get(&address, "/v1/elections/leader").await;
     let release = format!("DELETE /v1/locks/leader?token={}&reason=test", election["leader"]["token"]);
     assert_eq!(send(&address, &release, "").await.code, 200);
     assert!(line(&mut holder, |line| line.starts_with("lost:")).await.is_some());
     assert_eq!(line(&mut holder, |line| line == "0").await, None, "the response is aborted, without a final chunk");
-    until("no session", async || {
-        let sessions = json(&send(&address, "GET /v1/sessions", "").await);
-        if sessions["sessions"] == serde_json::json!([]) { Ok(()) } else { Err(sessions) }
-    })
-    .await;
+    let read = async || get(&address, "/v1/sessions").await;
+    poll("no session", read, |sessions| sessions["sessions"] == serde_json::json!([])).await;
     drop(cluster);
 }
 
@@ -286,8 +279,8 @@ async fn the_page_is_served_and_allows_only_its_own_scripts() {
         found += 1;
     }
     assert_eq!(found, 3, "{page:?}");
-    let overview = json(&send(&address, "GET /v1/overview", "").await);
+    let overview = get(&address, "/v1/overview").await;
     assert_eq!((overview["cluster"]["leader"].as_u64(), overview["waits"].as_array().unwrap().len()), (Some(1), 0));
-    let description = json(&send(&address, "GET /v1/openapi.json", "").await);
+    let description = get(&address, "/v1/openapi.json").await;
     assert!(description["paths"]["/v1/kv/{key}"]["put"].is_object());
 }

@@ -2,7 +2,11 @@
 //! require.
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, cli::Cli, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    wait::{poll, until},
+};
 use ringfence_raft::{DataPlace, MemoryDisk};
 use ringfence_server::{Server, config::Settings};
 use serde_json::{Value, json};
@@ -37,11 +41,7 @@ impl Api {
     }
 
     async fn get_when(&self, path: &str, holds: impl Fn(&Value) -> bool) -> Value {
-        until(path, async || {
-            let answer = self.get(path).await;
-            if holds(&answer) { Ok(answer) } else { Err(answer) }
-        })
-        .await
+        poll(path, async || self.get(path).await, holds).await
     }
 
     async fn signed_in(&self, name: &str) -> Self {

@@ -20,6 +20,8 @@ use ringfence_harness::{
 };
 use ringfence_proto::v1::{LockForceReleaseRequest, SessionCloseRequest};
 
+use super::lock_sets::queue_has;
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_contended_lock_has_one_holder_and_growing_tokens() {
     let cluster = TestCluster::start(3).await;
@@ -85,11 +87,7 @@ async fn shared_locks_and_semaphores() {
     assert!(matches!(client.lock("s").try_acquire().await, Err(Error::LockHeld { .. })));
     let lock = client.lock("s");
     let writer = tokio::spawn(async move { lock.acquire().await });
-    until("the writer to wait", async || {
-        let reported = client.locks().describe("s", 0).await?;
-        if reported.waiting == 1 { Ok(()) } else { Err(Error::Closed) }
-    })
-    .await;
+    queue_has(&cluster, "s", 2, 1).await;
     let overtaker = client.lock("s").shared().try_acquire().await;
     assert!(matches!(overtaker, Err(Error::LockHeld { .. })), "no reader overtakes a writer that waits");
     for reader in readers {
@@ -316,11 +314,7 @@ async fn a_wait_goes_on_through_an_outage() {
     let ttl = Duration::from_secs(3);
     let holder = client.lock("l").ttl(ttl).acquire().await.unwrap();
     let endless = tokio::spawn(client.lock("l").ttl(ttl).acquire());
-    until("a second claim", async || match client.locks().describe("l", 0).await {
-        Ok(queue) if queue.waiting == 1 => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    cluster.raw(1).until_waiting("l", 1).await;
     cluster.node(1).kill().await.unwrap();
     assert_eq!(within("the end of the lease", holder.lost()).await, Loss::Lapsed);
     let impatient = client.with_deadline(Duration::from_secs(1));

@@ -3,7 +3,7 @@
 use ringfence_harness::{
     TestCluster,
     raw::{Raw, bytes, campaign, refusal, text},
-    wait::{until, within},
+    wait::{poll, within},
 };
 use ringfence_proto::v1::*;
 
@@ -41,11 +41,7 @@ async fn an_election_has_a_leader_or_says_that_it_has_none() {
     let mut election = node.election.clone();
     let stand = ElectionCampaignRequest { value: bytes("bob"), ..campaign("e", bob) };
     let waiting = tokio::spawn(async move { election.campaign(stand).await });
-    until("bob to wait", async || match leader(&mut node).await {
-        reported if reported.waiting == 1 => Ok(()),
-        reported => Err(reported),
-    })
-    .await;
+    poll("bob to wait", async || leader(&mut node).await, |reported| reported.waiting == 1).await;
     node.election.proclaim(proclaim(ann, won.token, "ann again")).await.unwrap();
     assert_eq!(seen(&mut observer).await.as_deref(), Some("ann again"));
     node.election.resign(resign(ann, won.token)).await.unwrap();

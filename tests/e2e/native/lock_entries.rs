@@ -16,6 +16,8 @@ use tokio::{
     net::TcpStream,
 };
 
+use super::lock_sets::queue_has;
+
 /// A TTL so long that no renewal enters the log during the test.
 const TTL: Duration = Duration::from_secs(3600);
 
@@ -23,15 +25,6 @@ const TTL: Duration = Duration::from_secs(3600);
 async fn entries(cluster: &TestCluster) -> u64 {
     let metrics = http::ask(cluster.node(1).http_address().unwrap(), "GET", "/metrics").await.unwrap().body;
     metrics.lines().find_map(|line| line.strip_prefix("ringfence_entry_requests_count ")).unwrap().parse().unwrap()
-}
-
-/// Waits until a lock has this many owners and waiters together.
-async fn claims(cluster: &TestCluster, name: &str, number: u64) {
-    until("the number of claims", async || {
-        let queue = cluster.raw(1).queue(name).await.unwrap();
-        if queue.owner_count + queue.waiting == number { Ok(()) } else { Err(queue) }
-    })
-    .await;
 }
 
 /// Returns how many log entries one call of `take` costs. On a busy machine, a late answer makes
@@ -44,7 +37,7 @@ async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> 
         let before = entries(cluster).await;
         held.push(within("the lock", take(name)).await);
         least = least.min(entries(cluster).await - before);
-        claims(cluster, name, 1).await;
+        queue_has(cluster, name, 1, 0).await;
     }
     // Never release the locks, because the releases' log entries would count towards the next
     // measurement.
@@ -93,7 +86,7 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     let contended = async |name: &str| {
         let owner = acquire(name).await;
         let release = async {
-            claims(&cluster, name, 2).await;
+            queue_has(&cluster, name, 1, 1).await;
             owner.release().await.unwrap();
         };
         tokio::join!(acquire(name), release).0
@@ -103,7 +96,7 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     let contended = async |name: &str| {
         let owner = acquire(name).await;
         let release = async {
-            claims(&cluster, name, 2).await;
+            queue_has(&cluster, name, 1, 1).await;
             owner.release().await.unwrap();
         };
         tokio::join!(curl(name), release).0

@@ -4,7 +4,7 @@
 use ringfence_harness::{
     TestCluster,
     raw::{Raw, acquire, bytes, refusal, release, text, try_acquire},
-    wait::{until, within},
+    wait::within,
 };
 use ringfence_proto::v1::*;
 use tonic::Code;
@@ -12,15 +12,6 @@ use tonic::Code;
 /// Opens two sessions whose TTL outlasts the test.
 async fn two(node: &mut Raw) -> (u64, u64) {
     (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap())
-}
-
-/// Waits until this many claims wait for the lock.
-async fn queued(node: &mut Raw, name: &str, length: u64) -> LockDescribeResponse {
-    until("the queue's length", async || {
-        let reported = node.queue(name).await.unwrap();
-        if reported.waiting == length { Ok(reported) } else { Err(reported) }
-    })
-    .await
 }
 
 #[tokio::test]
@@ -38,7 +29,7 @@ async fn claims_queue_and_are_granted_in_order() {
     let mut lock = node.lock.clone();
     let wait = LockAcquireRequest { value: bytes("bob's"), ..acquire("l", bob) };
     let waiting = tokio::spawn(async move { lock.acquire(wait).await });
-    let reported = queued(&mut node, "l", 1).await;
+    let reported = node.until_waiting("l", 1).await;
     assert_eq!(reported.owners[0].session_id, ann);
     assert_eq!(reported.waiters[0].session_id, bob);
     assert_eq!(text(&reported.waiters[0].value), "bob's");
@@ -70,14 +61,14 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
     // The client cancels its wait.
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
-    queued(&mut node, "l", 1).await;
+    node.until_waiting("l", 1).await;
     waiting.abort();
-    queued(&mut node, "l", 0).await;
+    node.until_waiting("l", 0).await;
 
     // Another client force-releases the waiting claim, and then the owner's claim.
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("l", bob)).await });
-    let claim = queued(&mut node, "l", 1).await.waiters.remove(0);
+    let claim = node.until_waiting("l", 1).await.waiters.remove(0);
     let force = LockForceReleaseRequest { name: bytes("l"), token: claim.token, reason: String::new() };
     node.lock.force_release(force).await.unwrap();
     let lost = refusal(within("the wait's end", waiting).await.unwrap());

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ringfence_harness::{
     TestCluster,
     raw::{Raw, describe, refusal, release},
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_proto::v1::*;
 
@@ -67,11 +67,7 @@ async fn the_feature_level_is_raised_when_all_members_answer() {
     for id in [1, 2] {
         cluster.node(id).spawn().unwrap();
     }
-    until("the level to be back with two", async || {
-        let status = cluster.raw(1).status().await.map_err(|status| format!("{status:?}"))?;
-        if status.cluster_level == status.level { Ok(()) } else { Err(format!("{status:?}")) }
-    })
-    .await;
+    cluster.until_status(1, "the level to be back with two", |status| status.cluster_level == status.level).await;
 }
 
 #[tokio::test]
@@ -90,11 +86,7 @@ async fn leadership_is_handed_over_on_request() {
         Ok::<_, tonic::Status>(())
     })
     .await;
-    until("the members to follow it", async || {
-        let leader = cluster.leader().await;
-        if leader == heir { Ok(()) } else { Err(leader) }
-    })
-    .await;
+    poll("the members to follow it", async || cluster.leader().await, |leader| *leader == heir).await;
     assert_eq!(node.get("before").await.unwrap().as_deref(), Some("x"));
     node.put("after", "x").await.unwrap();
     let nobody = node.cluster.transfer_leader(ClusterTransferLeaderRequest { node_id: 99 }).await;

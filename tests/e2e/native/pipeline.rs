@@ -7,7 +7,7 @@ use futures::{Stream, StreamExt, stream::BoxStream};
 use ringfence_harness::{
     TestCluster,
     raw::{Raw, acquire, bytes, campaign, delete, get, put, refusal, release, then_put, try_acquire},
-    wait::{PATIENCE, until, within},
+    wait::{PATIENCE, within},
 };
 use ringfence_link::{Frames, Kind, Port};
 use ringfence_proto::v1::{pipelined_answer::Answer, pipelined_call::Call, *};
@@ -179,15 +179,6 @@ fn status(answer: Answer) -> Status {
     from_message(status)
 }
 
-/// Waits until this many claims wait for `l`.
-async fn queued(node: &mut Raw, length: u64) {
-    until("the queue's length", async || match node.queue("l").await.unwrap().waiting {
-        waiting if waiting == length => Ok(()),
-        waiting => Err(waiting),
-    })
-    .await;
-}
-
 /// Starts a node. Returns the cluster, a client, a claim that holds the lock `l`, and a second
 /// session that can wait for `l`.
 async fn held() -> (TestCluster, Raw, Claim, u64) {
@@ -236,7 +227,7 @@ async fn pipelined_calls_get_the_same_answers_as_unary_calls(way: Way) {
     // are answered first.
     calls.send([wait(8, bob), call(9, Call::Put(put("k", "v")))]).await;
     assert!(matches!(calls.answer(9).await, Answer::Put(_)));
-    queued(&mut node, 1).await;
+    node.until_waiting("l", 1).await;
     node.lock.release(release("l", held.session_id, held.token)).await.unwrap();
     let Answer::Acquire(granted) = calls.answer(8).await else { panic!("acquire") };
     assert_eq!(granted.claim.unwrap().session_id, bob);
@@ -299,7 +290,7 @@ async fn an_invalid_message_ends_the_stream(way: Way) {
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
     // Ending the stream has ended its calls too, but the connection is still open.
-    queued(&mut node, 0).await;
+    node.until_waiting("l", 0).await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send((1..=CALLS_PER_MESSAGE_MAX).map(cancel)).await;
     assert!(matches!(calls.ask(7, Call::Put(put("k", "v"))).await, Answer::Put(_)), "a message may be full");
@@ -310,14 +301,14 @@ async fn a_cancelled_wait_is_withdrawn(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob), wait(2, bob), wait(3, bob)]).await;
-    queued(&mut node, 3).await;
+    node.until_waiting("l", 3).await;
     calls.send([cancel(2), cancel(77)]).await;
-    queued(&mut node, 2).await;
+    node.until_waiting("l", 2).await;
     let left: Vec<_> = node.queue("l").await.unwrap().waiters.into_iter().map(|claim| claim.suffix).collect();
     assert!(!left.contains(&bytes("2")), "{left:?}");
     // Dropping the stream cancels all its calls.
     drop(calls);
-    queued(&mut node, 0).await;
+    node.until_waiting("l", 0).await;
 }
 
 async fn a_call_ends_at_its_timeout(way: Way) {
@@ -325,7 +316,7 @@ async fn a_call_ends_at_its_timeout(way: Way) {
     let mut calls = Calls::open(way, &cluster).await;
     calls.send([PipelinedCall { timeout_ms: 50, ..wait(1, bob) }]).await;
     assert_eq!(status(calls.answer(1).await).code(), Code::DeadlineExceeded);
-    queued(&mut node, 0).await;
+    node.until_waiting("l", 0).await;
     // A call that finishes before its timeout gets its normal answer.
     calls.send([PipelinedCall { timeout_ms: 600_000, ..call(2, Call::Range(get("k"))) }]).await;
     assert!(matches!(calls.answer(2).await, Answer::Range(_)));
@@ -337,14 +328,14 @@ async fn calls_over_the_limit_are_refused_until_one_is_cancelled(way: Way) {
     for half in [1..=CALLS_MAX / 2, CALLS_MAX / 2 + 1..=CALLS_MAX] {
         calls.send(half.map(|id| wait(id, bob))).await;
     }
-    queued(&mut node, CALLS_MAX).await;
+    node.until_waiting("l", CALLS_MAX).await;
     let reported = status(calls.ask(CALLS_MAX + 1, Call::Put(put("k", "v"))).await);
     assert_eq!(refusal(Err::<(), _>(reported)), (Code::ResourceExhausted, "OVERLOADED".into()));
     // A cancelled call frees its slot at once.
     calls.send([cancel(7), call(CALLS_MAX + 2, Call::Put(put("k", "v")))]).await;
     let answer = calls.answer(CALLS_MAX + 2).await;
     assert!(matches!(answer, Answer::Put(_)), "{answer:?}");
-    queued(&mut node, CALLS_MAX - 1).await;
+    node.until_waiting("l", CALLS_MAX - 1).await;
     assert!(calls.answers.is_empty(), "{:?}", calls.answers);
 }
 
@@ -371,7 +362,7 @@ async fn a_stopping_server_says_so_and_refuses_later_calls(way: Way) {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send([wait(1, bob)]).await;
-    queued(&mut node, 1).await;
+    node.until_waiting("l", 1).await;
     let process = cluster.node(1).process().unwrap();
     assert!(process.signal(rustix::process::Signal::TERM).unwrap());
     while !calls.closing {
@@ -392,7 +383,7 @@ async fn a_ping_on_a_link_is_answered_at_once() {
     let (cluster, mut node, _, bob) = held().await;
     let mut calls = Calls::open(Way::Link, &cluster).await;
     calls.send([wait(1, bob)]).await;
-    queued(&mut node, 1).await;
+    node.until_waiting("l", 1).await;
     for _ in 0..3 {
         calls.send([]).await;
         assert_eq!(calls.next().await.unwrap(), Some(()));

@@ -5,7 +5,7 @@ use ringfence_harness::{
     TestCluster,
     raw::{bytes, describe, put, release},
     refused::{everything, refused},
-    wait::until,
+    wait::poll,
 };
 use ringfence_proto::v1::*;
 use tonic::{Code, Response};
@@ -15,11 +15,8 @@ async fn sessions_that_are_not_alive() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let expired = node.open(500).await.unwrap();
-    until("the session to expire", async || {
-        let list = node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
-        if list.sessions.is_empty() { Ok(()) } else { Err(list) }
-    })
-    .await;
+    let read = async || node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
+    poll("the session to expire", read, |list| list.sessions.is_empty()).await;
     let before = everything(&mut node).await;
     for session_id in [expired, 12_345] {
         let name = bytes("l");

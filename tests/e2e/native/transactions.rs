@@ -7,8 +7,10 @@ use std::time::Duration;
 use ringfence_client::{
     Compare, DeleteOptions, GetOptions, Op, OpResult, PutOptions, RangeResult, SessionOptions, SortBy, Txn,
 };
-use ringfence_harness::{TestCluster, cli::Cli, raw::text, wait::until};
+use ringfence_harness::{TestCluster, cli::Cli, raw::text};
 use serde_json::json;
+
+use super::lock_sets::queue_has;
 
 const LEVEL: &str = "the cluster has feature level 2";
 
@@ -112,25 +114,20 @@ async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
     let claim = || client.lock("pool").permits(1).ttl(Duration::from_secs(600));
     let first = claim().acquire().await.unwrap();
     let second = tokio::spawn(claim().acquire());
-    let owning = async |owning: u64, waiting: u64| {
-        until("the queue to be so", async || {
-            let queue = client.locks().describe("pool", 0).await.map_err(|error| error.to_string())?;
-            if (queue.owning, queue.waiting) == (owning, waiting) { Ok(()) } else { Err(format!("{queue:?}")) }
-        })
-        .await;
-    };
-    owning(1, 1).await;
+    queue_has(&cluster, "pool", 1, 1).await;
     assert_eq!(cli.text(&["lock", "permits", "pool", "2"]).await, "up to 2 may hold pool\n");
     let second = second.await.unwrap().unwrap();
     // A claim with a different number of permits still joins the queue.
     let third = tokio::spawn(client.lock("pool").permits(7).ttl(Duration::from_secs(600)).acquire());
-    owning(2, 1).await;
+    queue_has(&cluster, "pool", 2, 1).await;
 
     client.locks().set_permits("pool", Some(1)).await.unwrap();
-    owning(2, 1).await;
+    queue_has(&cluster, "pool", 2, 1).await;
+    let queue = client.locks().describe("pool", 0).await.unwrap();
+    assert_eq!((queue.owning, queue.waiting), (2, 1));
     assert!(first.is_valid() && second.is_valid(), "current holders keep their permits");
     first.release().await.unwrap();
-    owning(1, 1).await;
+    queue_has(&cluster, "pool", 1, 1).await;
     second.release().await.unwrap();
     let third = third.await.unwrap().unwrap();
     assert_eq!(cli.object(&["lock", "show", "pool"]).await["permits"], 1);

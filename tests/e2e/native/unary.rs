@@ -7,11 +7,7 @@ use ringfence_etcd::proto::{
     etcdserverpb::{self, LeaseGrantRequest, LeaseKeepAliveRequest, kv_client::KvClient, lease_client::LeaseClient},
     v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
 };
-use ringfence_harness::{
-    TestCluster,
-    cli::Cli,
-    wait::{until, within},
-};
+use ringfence_harness::{TestCluster, cli::Cli, wait::within};
 use ringfence_proto::v1;
 use serde_json::Value;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -26,11 +22,7 @@ async fn one_member() -> (TestCluster, Channel) {
 
 /// Waits until `count` claims wait for the lock.
 async fn waiting(cli: &Cli, count: u64) {
-    until(&format!("{count} to wait"), async || {
-        let queue = cli.object(&["lock", "show", "a"]).await;
-        if queue["waiting"] == count { Ok(()) } else { Err(queue) }
-    })
-    .await;
+    cli.until_prints(&["lock", "show", "a"], |queue| queue["waiting"] == count).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use ringfence_harness::{
     TestCluster,
     cli::{Cli, next},
     http,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 
 /// Returns a CLI with its own home directory, where the CLI keeps its tokens.
@@ -139,14 +139,8 @@ async fn a_user_over_its_quota_is_refused_and_reported() {
     let builder = Cluster::builder().nodes(1);
     let cluster = TestCluster::of(builder.setting("requests_per_second_each", 2).setting("watches_each", 1)).await;
     let address = cluster.node(1).client_address();
-    let refused = async |path: &str| {
-        until(path, async || {
-            let answer = http::ask(address, "GET", path).await.unwrap();
-            if answer.code == 429 { Ok(answer.body) } else { Err(answer.code) }
-        })
-        .await
-    };
-    assert!(refused("/v1/kv/a").await.contains("the anonymous user may have 2 requests a second"));
+    let refused = poll("a refusal", async || http::ask(address, "GET", "/v1/kv/a").await.unwrap(), |it| it.code == 429);
+    assert!(refused.await.body.contains("the anonymous user may have 2 requests a second"));
     let status = Cli::of(&cluster).object(&["cluster", "status"]).await;
     assert_eq!(status["members"][0]["bounded"][0], "(no name): 2 requests a second");
 }
@@ -266,13 +260,9 @@ async fn an_unprotected_member_warns_and_says_how_to_protect_it() {
     assert!(config.contains(&own), "{config}");
     std::fs::write(cluster.node(1).config(), config.replace(&own, &own.replace("127.0.0.1", "0.0.0.0"))).unwrap();
     Cluster::start(&cluster).await.unwrap();
-    let lines = until("the line about it", async || {
-        let log = cluster.node(1).log_tail(1000);
-        let lines: Vec<_> =
-            log.lines().filter(|line| line.contains("beyond this machine")).map(str::to_owned).collect();
-        if lines.is_empty() { Err(log) } else { Ok(lines) }
-    });
-    let [line] = &lines.await[..] else { panic!("more than one") };
+    let log = cluster.until_logged(1, "beyond this machine").await;
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("beyond this machine")).collect();
+    let [line] = lines[..] else { panic!("more than one") };
     assert!(line.contains("client_tls_cert") && line.contains("ringfence access on"), "{line}");
 }
 

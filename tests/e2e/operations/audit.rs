@@ -7,7 +7,7 @@ use ringfence_harness::{
     TestCluster,
     cli::{Cli, next},
     http,
-    wait::until,
+    wait::{poll, until},
 };
 use serde_json::Value;
 
@@ -44,20 +44,14 @@ async fn each_turn_of_a_lock_is_logged_across_leader_changes() {
         cli.text(&["cluster", "transfer-leader"]).await;
     }
     let reported = async |lock: &str| {
-        until("all turns in the trail", async || {
-            let turns = turns(&log, lock);
-            let all = turns.len() == TURNS && turns.values().all(|[taken, released]| *taken > 0 && *released > 0);
-            all.then_some(turns.clone()).ok_or(turns)
-        })
-        .await
+        let is_whole = |[taken, released]: &[usize; 2]| *taken > 0 && *released > 0;
+        poll("all turns", async || turns(&log, lock), |turns| turns.len() == TURNS && turns.values().all(is_whole))
+            .await
     };
     assert!(reported("handed over").await.values().all(|turn| *turn == [1, 1]));
     // A member may answer before it writes its audit line, so poll.
-    let transfers = until("all transfers in the trail", async || {
-        let transfers = lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
-        if transfers >= TURNS { Ok(transfers) } else { Err(transfers) }
-    })
-    .await;
+    let read = async || lines(&log).iter().filter(|line| line["event"] == "leader.transferred").count();
+    let transfers = poll("all transfers in the trail", read, |transfers| *transfers >= TURNS).await;
     assert_eq!(transfers, TURNS);
 
     // If a member dies before it has written its audit lines, it writes them after its restart.

@@ -72,11 +72,7 @@ async fn a_new_cluster_has_everything_and_greater_tokens() {
     let held = node.try_lock("held", holder).await.unwrap();
     let mut lock = node.lock.clone();
     let waiting = tokio::spawn(async move { lock.acquire(acquire("held", waiter)).await });
-    until("the wait to be there", async || {
-        let queue = node.queue("held").await.unwrap();
-        if queue.waiting == 1 { Ok(()) } else { Err(queue) }
-    })
-    .await;
+    node.until_waiting("held", 1).await;
     let before = node.put("before", "acknowledged").await.unwrap().header.unwrap().revision;
     let (_directory, file) = place();
     let cli = Cli::of(&cluster);

@@ -6,7 +6,7 @@ use ringfence_cluster::{
     Cluster,
     certs::{Authority, LOCAL_NAMES, Use, Validity},
 };
-use ringfence_harness::{TestCluster, binaries, cli::Cli, http, wait::until};
+use ringfence_harness::{TestCluster, binaries, cli::Cli, http, wait::poll};
 use serde_json::Value;
 
 #[tokio::test]
@@ -46,16 +46,8 @@ async fn a_certificate_that_expires_soon_is_reported_wherever_operators_look() {
 
     // The warning disappears once the certificate is renewed, without a restart.
     authority.sign("node", &LOCAL_NAMES, Use::Node, Validity::Days(90)).unwrap();
-    until("the new certificate to be used", async || {
-        let left = left().await;
-        if left > 80 * day { Ok(()) } else { Err(left) }
-    })
-    .await;
-    until("the trouble to go", async || {
-        let found = troubles().await;
-        if found.contains("certificate") { Err(found) } else { Ok(()) }
-    })
-    .await;
+    poll("the new certificate to be used", left, |left| *left > 80 * day).await;
+    poll("the trouble to go", troubles, |found| !found.contains("certificate")).await;
     let status = cli.text(&["cluster", "status"]).await;
     assert!(!status.contains("certificate"), "{status}");
 }

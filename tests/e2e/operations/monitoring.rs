@@ -4,7 +4,10 @@ use std::{collections::BTreeSet, fs, process::Command, time::Duration};
 
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient};
-use ringfence_harness::{TestCluster, http, raw, wait::until};
+use ringfence_harness::{
+    TestCluster, http, raw,
+    wait::{poll, until},
+};
 
 async fn get(cluster: &TestCluster, id: u64, path: &str) -> http::Answer {
     http::ask(cluster.node(id).http_address().unwrap(), "GET", path).await.unwrap()
@@ -12,11 +15,13 @@ async fn get(cluster: &TestCluster, id: u64, path: &str) -> http::Answer {
 
 /// Waits until a node's `/readyz` answers with this status code.
 async fn says(cluster: &TestCluster, id: u64, code: u16) -> http::Answer {
-    until(&format!("/readyz of node {id} to say {code}"), async || {
-        let answer = get(cluster, id, "/readyz").await;
-        if answer.code == code { Ok(answer) } else { Err(answer) }
-    })
-    .await
+    let read = async || get(cluster, id, "/readyz").await;
+    poll(&format!("/readyz of node {id} to say {code}"), read, |answer| answer.code == code).await
+}
+
+/// Waits until a node's metrics contain `text`, and returns them.
+async fn metrics_with(cluster: &TestCluster, id: u64, text: &str) -> String {
+    poll(text, async || get(cluster, id, "/metrics").await.body, |figures| figures.contains(text)).await
 }
 
 /// Checks that a node is alive but not ready, and that it gives the lack of a leader as the reason.
@@ -172,12 +177,7 @@ async fn busy() -> (TestCluster, String) {
     raw.try_lock("nightly", other).await.unwrap_err();
     let held = raw::release("nightly", session, claim.token);
     raw.lock.release(held).await.unwrap();
-    let address = cluster.node(leader).http_address().unwrap().to_owned();
-    let figures = until("the other members to be followed", async || {
-        let figures = http::ask(&address, "GET", "/metrics").await.unwrap().body;
-        if figures.contains("follower_lag_entries") { Ok(figures) } else { Err(figures) }
-    });
-    let figures = figures.await;
+    let figures = metrics_with(&cluster, leader, "follower_lag_entries").await;
     (cluster, figures)
 }
 
@@ -254,12 +254,7 @@ async fn the_leader_reports_the_members_that_it_cannot_reach() {
     let (cluster, leader) = ready().await;
     let other = leader % 3 + 1;
     let reachable = async |wanted: &str| {
-        until("the leader to say it", async || {
-            let figures = get(&cluster, leader, "/metrics").await.body;
-            let line = format!("ringfence_member_reachable{{member=\"{other}\"}} {wanted}\n");
-            if figures.contains(&line) { Ok(()) } else { Err(figures) }
-        })
-        .await;
+        metrics_with(&cluster, leader, &format!("ringfence_member_reachable{{member=\"{other}\"}} {wanted}\n")).await;
     };
     reachable("1").await;
     cluster.node(other).kill().await.unwrap();
@@ -285,11 +280,8 @@ async fn a_member_without_a_leader_is_unhealthy_and_alive() {
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         cluster.node(id).kill().await.unwrap();
     }
-    until("the last member to know no leader", async || match ask_etcd(&cluster, leader, "/health").await {
-        (503, body) if body == r#"{"health":"false","reason":"RAFT NO LEADER"}"# => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    let unhealthy = (503, r#"{"health":"false","reason":"RAFT NO LEADER"}"#.to_owned());
+    poll("no leader", async || ask_etcd(&cluster, leader, "/health").await, |answer| *answer == unhealthy).await;
     // The liveness probe must still pass, or a supervisor would restart this member.
     assert_eq!(ask_etcd(&cluster, leader, "/health?serializable=true").await, healthy);
 }
@@ -311,11 +303,7 @@ async fn livez_and_readyz_run_the_checks_of_etcd() {
     for id in cluster.ids().into_iter().filter(|id| *id != leader) {
         cluster.node(id).kill().await.unwrap();
     }
-    let reasons = until("the last member not to be ready", async || match asked("/readyz").await {
-        (503, reasons) => Ok(reasons),
-        other => Err(other),
-    });
-    let reasons = reasons.await;
+    let (_, reasons) = poll("the last member not to be ready", async || asked("/readyz").await, |it| it.0 == 503).await;
     assert!(reasons.contains("[+]serializable_read ok\n[-]linearizable_read failed: "), "{reasons}");
     assert_eq!(asked("/livez").await, well);
     assert_eq!(asked("/readyz?exclude=linearizable_read").await, well);

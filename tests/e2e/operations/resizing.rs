@@ -10,9 +10,10 @@ use ringfence_harness::{
     load::Load,
     raw::refusal,
     refused::{invalid, refused},
-    wait::until,
+    wait::{poll, until},
 };
 use ringfence_proto::v1::*;
+use serde_json::Value;
 use tonic::Code;
 
 /// The number of clients that compete for the lock.
@@ -34,11 +35,7 @@ fn voters(response: &ClusterMembersResponse) -> Vec<(u64, bool)> {
 /// Waits until the node `id` has applied everything that the node `with` has committed so far.
 async fn caught_up(cluster: &TestCluster, id: u64, with: u64) {
     let goal = cluster.raw(with).status().await.unwrap().committed_index;
-    until("the new one to have caught up", async || {
-        let applied = cluster.raw(id).status().await.map_err(|status| format!("{status:?}"))?.applied_index;
-        if applied >= goal { Ok(()) } else { Err(format!("it has applied {applied} of {goal}")) }
-    })
-    .await;
+    cluster.until_status(id, &format!("entry {goal} to be applied"), |status| status.applied_index >= goal).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,16 +79,8 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     old.cluster.remove(ClusterRemoveRequest { node_id: leader, force: false }).await.unwrap();
     load.progress(TURNS).await;
     let ids: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-    let next = until("one of the others to lead", async || {
-        let status = cluster.raw(ids[0]).status().await?;
-        if ids.contains(&status.leader) { Ok(status.leader) } else { Err(tonic::Status::unavailable("not yet")) }
-    })
-    .await;
-    until("the old leader to know that it leads no more", async || {
-        let status = old.status().await?;
-        if status.leader == leader { Err(tonic::Status::unavailable("it still says so")) } else { Ok(()) }
-    })
-    .await;
+    let next = cluster.until_status(ids[0], "another leader", |status| ids.contains(&status.leader)).await.leader;
+    cluster.until_status(leader, "the old leader to step down", |status| status.leader != leader).await;
     let members = cluster.raw(next).cluster.members(ClusterMembersRequest::default()).await.unwrap().into_inner();
     assert_eq!(voters(&members), [(ids[0], true), (ids[1], true)]);
     cluster.node(leader).stop().await.unwrap();
@@ -115,36 +104,18 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
     let mut cluster = TestCluster::of(builder).await;
     let load = Load::start(&cluster, CLIENTS).await;
     let cli = Cli::of(&cluster);
-    until("the beginning of the log to be gone", async || {
-        let purged = cluster.raw(1).status().await?.purged_index;
-        if purged > 0 { Ok(()) } else { Err(tonic::Status::unavailable("not yet")) }
-    })
-    .await;
+    cluster.until_status(1, "the beginning of the log to be gone", |status| status.purged_index > 0).await;
     let lost = cluster.follower().await;
     cluster.node(lost).kill().await.unwrap();
     load.progress(TURNS).await;
 
     cli.text(&["cluster", "remove", &lost.to_string()]).await;
     cluster.retire(lost).await.unwrap();
-    let new = cluster.make_joining().unwrap();
+    let new = join(&mut cluster, &cli).await;
     assert_eq!(new, 4, "a number is never used twice");
-    cluster.node(new).spawn().unwrap();
-    let (client, peer) = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
-    cli.text(&["cluster", "add", "4", "--client", &client, "--peer", &peer]).await;
-    let other = cluster.leader().await;
-    caught_up(&cluster, new, other).await;
-    until("the learner to be promoted", async || {
-        let promoted = cli.run(&["cluster", "promote", "4"]).await;
-        if promoted.status.success() { Ok(()) } else { Err(promoted) }
-    })
-    .await;
-    until("all three to be well", async || {
-        let status = cli.object(&["cluster", "status"]).await;
-        let members = status["members"].as_array().unwrap();
-        let well = members.iter().all(|one| one["reachable"] == true && one["voter"] == true);
-        if members.len() == 3 && well { Ok(()) } else { Err(status.to_string()) }
-    })
-    .await;
+    let is_well = |one: &Value| one["reachable"] == true && one["voter"] == true;
+    let are_well = |members: &[Value]| members.len() == 3 && members.iter().all(is_well);
+    cli.until_prints(&["cluster", "status"], |status| are_well(status["members"].as_array().unwrap())).await;
     load.progress(TURNS).await;
 
     // The new member restarts from its own disk as a voter, and the next writes need its vote for a
@@ -161,11 +132,7 @@ async fn a_member_whose_disk_is_lost_is_replaced() {
 /// Adds a new node as a voter, following docs/operations.md. Returns its id.
 async fn join(cluster: &mut TestCluster, cli: &Cli) -> u64 {
     let id = learn(cluster, cli).await;
-    until("the learner to be promoted", async || {
-        let promoted = cli.run(&["cluster", "promote", &id.to_string()]).await;
-        if promoted.status.success() { Ok(()) } else { Err(promoted) }
-    })
-    .await;
+    cli.until_succeeds(&["cluster", "promote", &id.to_string()]).await;
     id
 }
 
@@ -182,16 +149,8 @@ async fn learn(cluster: &mut TestCluster, cli: &Cli) -> u64 {
 
 /// Transfers leadership to a voter. Retries, since another voter may win on a busy machine.
 async fn lead(cluster: &TestCluster, cli: &Cli, id: u64) {
-    until("the voter to lead", async || {
-        let reported = cli.run(&["cluster", "transfer-leader", &id.to_string()]).await;
-        if reported.status.success() { Ok(()) } else { Err(reported) }
-    })
-    .await;
-    until("the others to follow it", async || {
-        let leader = cluster.leader().await;
-        if leader == id { Ok(()) } else { Err(leader) }
-    })
-    .await;
+    cli.until_succeeds(&["cluster", "transfer-leader", &id.to_string()]).await;
+    poll("the others to follow it", async || cluster.leader().await, |leader| *leader == id).await;
 }
 
 /// Removes a voter from the cluster, and then stops its process.

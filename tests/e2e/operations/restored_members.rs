@@ -33,11 +33,7 @@ async fn assert_one_cluster(cluster: &TestCluster) {
 
 /// Waits until a member refuses to serve for this reason, and returns its whole message.
 async fn refuses(cluster: &TestCluster, id: u64, reason: &str) -> String {
-    let said = until(reason, async || {
-        let said = cluster.raw(id).status().await.map(|status| status.waits_for).unwrap_or_default();
-        if said.contains(reason) { Ok(said) } else { Err(said) }
-    })
-    .await;
+    let said = cluster.until_waits_for(id, reason).await;
     assert!(cluster.raw(id).put("k", "refused").await.is_err());
     said
 }

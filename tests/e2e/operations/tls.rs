@@ -207,11 +207,7 @@ async fn the_peer_port_answers_only_members() {
         assert_ne!(refused.code(), Code::FailedPrecondition, "{stranger:?} was heard: {refused:?}");
     }
     ask_peer(&address, Some(good), cluster_id).await.unwrap();
-    let log = until("the refusals in the log", async || {
-        let log = cluster.node(1).log_tail(1000);
-        if log.contains("a TLS handshake was refused") { Ok(log) } else { Err(log) }
-    })
-    .await;
+    let log = cluster.until_logged(1, "a TLS handshake was refused").await;
     assert!(!log.contains("panicked"), "{log}");
 }
 

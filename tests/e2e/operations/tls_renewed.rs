@@ -7,7 +7,10 @@ use ringfence_cluster::{
     Cluster,
     certs::{self, Authority, LOCAL_NAMES, Use, Validity},
 };
-use ringfence_harness::{TestCluster, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    wait::{poll, until},
+};
 use tempfile::TempDir;
 
 async fn secured() -> TestCluster {
@@ -107,19 +110,13 @@ async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_fixed() {
     let cert = certs::of_name(&own, "node1").cert;
     let both = [own.join("ca.pem"), place.path().join("ca.pem")].map(|path| fs::read_to_string(path).unwrap()).concat();
     fs::write(&cert, "-----BEGIN CERTIFICATE-----\nhalf of it").unwrap();
-    let complaints = |count: usize| {
-        let cluster = &cluster;
-        async move || {
-            let log = cluster.node(1).log_tail(1000);
-            if log.matches("the previous ones stay in use").count() >= count { Ok(()) } else { Err(log) }
-        }
-    };
-    until("the complaint", complaints(2)).await;
+    let complaints = async || cluster.node(1).log_tail(1000).matches("the previous ones stay in use").count();
+    poll("the complaint", complaints, |count| *count >= 2).await;
     is_served(&cluster, 1, &own).await;
     // An expired certificate is rejected too.
     let authority = Authority::open(&own).unwrap();
     authority.sign("node1", &LOCAL_NAMES, Use::Node, Validity::Expired).unwrap();
-    until("the other complaint", complaints(3)).await;
+    poll("the other complaint", complaints, |count| *count >= 3).await;
     is_served(&cluster, 1, &own).await;
 
     fs::write(own.join("ca.pem"), &both).unwrap();

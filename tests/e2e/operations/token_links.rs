@@ -6,7 +6,7 @@ use ringfence_client::{Client, Credentials, Error, WatchOptions};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster, http,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 
 use super::logins::{PASSWORD, enforce};
@@ -48,11 +48,8 @@ async fn a_link_follows_its_token_through_roles_revocation_renewal_and_expiry() 
     let mut watcher = client.watch(WatchOptions::prefix("alice/")).await.unwrap();
     assert!(matches!(client.watch(WatchOptions::prefix("bob/")).await, Err(Error::Refused { .. })));
     refused(&client, "bob/a", "FORBIDDEN").await;
-    until("the refusal in the audit trail", async || {
-        let trail = fs::read_to_string(&log).unwrap();
-        trail.lines().any(|line| line.contains("alice") && line.contains("bob/a")).then_some(()).ok_or(trail)
-    })
-    .await;
+    let is_refusal = |line: &str| line.contains("alice") && line.contains("bob/a");
+    poll("the audit trail", async || fs::read_to_string(&log).unwrap(), |trail| trail.lines().any(is_refusal)).await;
     root.change_roles("alice", &["bob".to_owned()], &[]).await.unwrap();
     client.kv().put("bob/a", "").await.unwrap();
 

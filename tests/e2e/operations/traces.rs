@@ -179,12 +179,7 @@ async fn a_wait_names_the_token_ahead_which_leads_to_the_holders_trace() {
     let cluster = cluster(&collector).await;
     let held = client(&cluster, HOLDS).await.lock("jobs/nightly").acquire().await.unwrap();
     let waiting = tokio::spawn(Lock::acquire(client(&cluster, WAITS).await.lock("jobs/nightly")));
-    let mut raw = cluster.raw(1);
-    until("the other to wait", async || {
-        let queue = raw.queue("jobs/nightly").await.map_err(|status| status.to_string())?;
-        if queue.waiters.is_empty() { Err("nobody waits".to_owned()) } else { Ok(()) }
-    })
-    .await;
+    cluster.raw(1).until_waiting("jobs/nightly", 1).await;
     let token = held.token().to_string();
     held.release().await.unwrap();
     let next = waiting.await.unwrap().unwrap();

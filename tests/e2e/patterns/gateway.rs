@@ -7,7 +7,7 @@ use ringfence_harness::{
     TestCluster,
     cli::{Cli, next},
     http::{Answer, ask, exchange},
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -95,11 +95,8 @@ impl Gateway {
     }
 
     pub async fn until(&self, line: &str, code: u16, text: &str) {
-        let check = async || {
-            let answer = self.ask(line, &[]).await;
-            if answer.code == code && answer.body.contains(text) { Ok(()) } else { Err(answer) }
-        };
-        until(&format!("{code} {text} for {line}"), check).await;
+        let is_wanted = |answer: &Answer| answer.code == code && answer.body.contains(text);
+        poll(&format!("{code} {text} for {line}"), async || self.ask(line, &[]).await, is_wanted).await;
     }
 
     pub async fn admin(&self, path: &str) -> Value {
@@ -108,11 +105,7 @@ impl Gateway {
 
     /// Waits until `/health` lists a problem with this text.
     pub async fn reports(&self, text: &str) {
-        until(text, async || {
-            let problems = self.admin("/health").await["problems"].to_string();
-            if problems.contains(text) { Ok(()) } else { Err(problems) }
-        })
-        .await;
+        poll(text, async || self.admin("/health").await["problems"].to_string(), |it| it.contains(text)).await;
     }
 
     /// Sends the start of a request, and returns the client's socket and the service's socket.

@@ -10,7 +10,12 @@ use base64::{
 use futures::future::join_all;
 use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
-use ringfence_harness::{TestCluster, cli::Cli, http::ask, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    http::ask,
+    wait::{poll, until},
+};
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
@@ -130,10 +135,8 @@ async fn headers_are_edited_responses_cached_and_requests_logged() {
     assert_eq!(get("Cookie: ann").await, "two");
     gateway.ask("GET /nowhere", &[]).await;
 
-    let lines = until("seven lines in the log", async || {
-        let text = std::fs::read_to_string(&log).unwrap();
-        if text.matches('\n').count() == 7 { Ok(text) } else { Err(text) }
-    });
+    let read = async || std::fs::read_to_string(&log).unwrap();
+    let lines = poll("seven lines in the log", read, |text| text.matches('\n').count() == 7);
     let lines: Vec<Value> = lines.await.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let hit = lines.iter().find(|line| line["cached"] == true).unwrap();
     assert_eq!(json!([hit["route"], hit["path"], hit["status"], hit["bytes"]]), json!(["pages", "/pages", 200, 3]));

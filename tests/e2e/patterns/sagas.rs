@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use ringfence_harness::{TestCluster, apart::Apart, wait::until};
+use ringfence_harness::{TestCluster, apart::Apart, wait::poll};
 use ringfence_patterns::{Error, RunState};
 
 use super::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
@@ -101,11 +101,8 @@ async fn only_the_last_ended_runs_are_kept() {
     }
     worker.stop().await;
     let _worker = scene.work(saga(1, &STEPS).keep(2)).await;
-    until("the oldest to be forgotten", async || {
-        let ids: Vec<_> = scene.runs.ended(10).await.unwrap().into_iter().map(|run| run.id).collect();
-        if ids == ["b", "c"] { Ok(()) } else { Err(ids) }
-    })
-    .await;
+    let read = async || scene.runs.ended(10).await.unwrap().into_iter().map(|run| run.id).collect::<Vec<_>>();
+    poll("the oldest to be forgotten", read, |ids| *ids == ["b", "c"]).await;
 }
 
 #[test]

@@ -8,28 +8,21 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster, binaries,
     cli::Cli,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_patterns::{RunState, Runs, Worker};
 
 use super::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
 
 pub async fn troubled_by(worker: &Worker, cause: &str) {
-    until(cause, async || match worker.trouble() {
-        Some(error) if error.to_string().contains(cause) => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    poll(cause, async || worker.trouble(), |error| error.as_ref().is_some_and(|it| it.to_string().contains(cause)))
+        .await;
 }
 
 /// Fills the state with keys below `filler/`.
 pub async fn fill(scene: &Scene) {
     let (kv, mut keys) = (scene.client.kv(), 0..);
-    until("the limit to be known", async || {
-        let status = scene.client.cluster().status(true).await.unwrap();
-        if status.members[0].state_bytes_max > 0 { Ok(()) } else { Err(status) }
-    })
-    .await;
+    scene.cluster.until_status(1, "the limit to be known", |status| status.state_bytes_max > 0).await;
     for bytes in [1 << 19, 1 << 16, 1 << 13, 1 << 10, 1] {
         while kv.put(format!("filler/{:?}", keys.next()), vec![0; bytes]).await.is_ok() {}
     }

@@ -7,7 +7,7 @@ use ringfence_client::{DeleteOptions, GetOptions};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_patterns::{Error, OnTimeout, Outcome, Saga, Worker, share_of};
 use serde_json::{Value, json};
@@ -24,11 +24,8 @@ async fn has_shares(worker: &Worker, count: usize) {
 
 async fn ended_are(scene: &Scene, holds: impl Fn(u64) -> bool) {
     let all = GetOptions::prefix("shop/order~saga/done/").count_only();
-    until("the ended runs to be trimmed", async || {
-        let count = scene.client.kv().get_with(all.clone()).await.unwrap().count;
-        if holds(count) { Ok(()) } else { Err(count) }
-    })
-    .await;
+    let read = async || scene.client.kv().get_with(all.clone()).await.unwrap().count;
+    poll("the ended runs to be trimmed", read, |count| holds(*count)).await;
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use opentelemetry_proto::tonic::{
 };
 use ringfence_harness::{
     cli, http,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
@@ -245,11 +245,7 @@ async fn stuck_runs_are_visible_everywhere_and_can_be_handled_in_bulk() {
     let mut printed = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(worker.stdout.take().unwrap()));
     let admin = cli::next(&mut printed).await["admin"].as_str().unwrap().to_owned();
     let serves = async |address: &str, path: &str, text: &str| {
-        until(text, async || {
-            let body = http::ask(address, "GET", path).await.unwrap().body;
-            if body.contains(text) { Ok(()) } else { Err(body) }
-        })
-        .await;
+        poll(text, async || http::ask(address, "GET", path).await.unwrap().body, |body| body.contains(text)).await;
     };
 
     service.answer("/charge", "500 Broken", "");

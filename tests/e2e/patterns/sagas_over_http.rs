@@ -7,7 +7,7 @@ use ringfence_harness::{
     TestCluster,
     cli::Cli,
     http,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_patterns::{Health, Service};
 use rustix::process::{Pid, Signal, kill_process};
@@ -70,11 +70,7 @@ impl Shop {
 
     /// Waits until a field of the run contains this text.
     pub async fn shows(&self, id: &str, field: &str, text: &str) -> Value {
-        until(text, async || {
-            let run = self.saga("show", id).await;
-            if run[field].to_string().contains(text) { Ok(run) } else { Err(run) }
-        })
-        .await
+        poll(text, async || self.saga("show", id).await, |run| run[field].to_string().contains(text)).await
     }
 
     pub async fn ends(&self, id: &str, outcome: &str) {

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tokio::process::Child;
@@ -39,11 +39,9 @@ fn running(place: &Path, share: u32) -> Option<[u32; 4]> {
 }
 
 async fn runs_commands(place: &Path, machine: &Child, wanted: usize) {
-    until("the shares to move", async || {
-        let own = (0..4).filter_map(|share| running(place, share)).filter(|job| Some(job[2]) == machine.id()).count();
-        if own == wanted { Ok(()) } else { Err(own) }
-    })
-    .await;
+    let read =
+        async || (0..4).filter_map(|share| running(place, share)).filter(|job| Some(job[2]) == machine.id()).count();
+    poll("the shares to move", read, |own| *own == wanted).await;
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_patterns::Streams;
 use serde_json::json;
@@ -71,11 +71,8 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
         cli.command(&follow).current_dir(place).spawn().unwrap()
     };
     let parked = async |count| {
-        until("the parked events", async || {
-            let parked = cli.objects(&words("stream parked shop mail")).await;
-            if parked.len() == count { Ok(parked) } else { Err(parked) }
-        })
-        .await
+        let read = async || cli.objects(&words("stream parked shop mail")).await;
+        poll("the parked events", read, |parked| parked.len() == count).await
     };
     let mut first = begin_at(revisions[0]).await;
     assert!(parked(1).await[0]["why"].to_string().contains("exit code 1"));

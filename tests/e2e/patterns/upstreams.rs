@@ -4,6 +4,7 @@
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    fmt::Debug,
     time::{Duration, Instant},
 };
 
@@ -13,21 +14,14 @@ use ringfence_cluster::{Cluster, Condition};
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    wait::{PATIENCE, until, within},
+    wait::{PATIENCE, poll, until, within},
 };
 use ringfence_patterns::{Breaker, CallError, Force, Health, Registration, Service, Upstream, UpstreamBuilder};
 
 const NAME: &str = "shop/bank";
 
-async fn eventually<T: PartialEq<U> + std::fmt::Debug, U: std::fmt::Debug>(
-    wanted: U,
-    mut check: impl AsyncFnMut() -> T,
-) {
-    let check = async || {
-        let found = check().await;
-        if found == wanted { Ok(()) } else { Err(found) }
-    };
-    until(&format!("{wanted:?}"), check).await;
+async fn eventually<T: PartialEq<U> + Debug, U: Debug>(wanted: U, check: impl AsyncFnMut() -> T) {
+    poll(&format!("{wanted:?}"), check, |found| *found == wanted).await;
 }
 
 async fn ready(service: Service) -> Registration {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringfence_harness::{TestCluster, cli::Cli, wait::until};
+use ringfence_harness::{TestCluster, cli::Cli, wait::poll};
 
 use super::client::{CLOSED, Redis, begins, cluster};
 
@@ -80,10 +80,8 @@ async fn every_command_is_checked_against_the_roles() {
         assert!(!reader.ask(&line).await.starts_with('-'), "{line}");
     }
     assert_eq!(cluster.raw(1).status().await.unwrap().revision, before);
-    until("the refusal in the audit trail", async || {
-        Some(std::fs::read_to_string(&log).unwrap()).filter(|it| it.contains(r#"may not write \"redis/0/s"#)).ok_or(())
-    })
-    .await;
+    let trail = async || std::fs::read_to_string(&log).unwrap();
+    poll("the refusal in the audit trail", trail, |it| it.contains(r#"may not write \"redis/0/s"#)).await;
 }
 
 #[tokio::test]
@@ -111,11 +109,8 @@ async fn quotas_refuse_keys_and_watches_and_slow_requests_down() {
     let cluster = TestCluster::of(builder).await;
     roles_on(&cluster, &[("app", &["--read", "redis/*", "--write", "redis/*"])]).await;
     let mut redis = logged_in(&cluster, "app").await;
-    until("the first count", async || {
-        let [set, _] = redis.all(["MSET a 1 b 1 c 1", "DEL a b c"]).await;
-        if set.starts_with("-OOM") { Ok(()) } else { Err(set) }
-    })
-    .await;
+    let probe = ["MSET a 1 b 1 c 1", "DEL a b c"];
+    poll("the first count", async || redis.all(probe).await, |[set, _]| set.starts_with("-OOM")).await;
     let replies = redis.all(["INCR a"; 30]).await;
     assert_eq!(replies[29], ":30", "a command over the rate waits");
     assert!(cluster.raw(1).status().await.unwrap().bounded.iter().any(|line| line.starts_with("app: ")));
@@ -143,11 +138,8 @@ async fn a_sentinel_client_without_a_login_learns_the_new_master_and_nothing_els
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let address = |node| cluster.node(node).redis_address().unwrap().replace(':', " ");
     let (mut by_name, mut by_pattern) = (Redis::open(&cluster, follower).await, Redis::open(&cluster, follower).await);
-    until("the leader's address", async || {
-        let named = by_name.ask("SENTINEL get-master-addr-by-name locks").await;
-        if named.ends_with(&address(leader)) { Ok(()) } else { Err(named) }
-    })
-    .await;
+    let read = async || by_name.ask("SENTINEL get-master-addr-by-name locks").await;
+    poll("the leader's address", read, |named| named.ends_with(&address(leader))).await;
     assert_eq!(by_name.ask("SUBSCRIBE +switch-master").await, "*3 subscribe +switch-master :1");
     begins(&by_pattern.ask("HELLO 3").await, "%7 server");
     let replies = by_pattern.all(["CLIENT SETINFO lib-name x", "PING", "PSUBSCRIBE *"]).await;

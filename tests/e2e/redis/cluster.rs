@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures::future::join_all;
-use ringfence_harness::{TestCluster, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    wait::{poll, until},
+};
 
 use super::client::{CLOSED, NIL, Redis, begins, cluster};
 
@@ -21,11 +24,8 @@ async fn a_lock_and_its_token_survive_the_leader() {
     let (mut owner, mut rival) = (Redis::open(&cluster, leader).await, Redis::open(&cluster, follower).await);
     let master = async |redis: &mut Redis| redis.ask("SENTINEL get-master-addr-by-name mymaster").await;
     let address = |node| format!("*2 {}", cluster.node(node).redis_address().unwrap().replace(':', " "));
-    until("both to name the leader", async || {
-        let named = [master(&mut owner).await, master(&mut rival).await];
-        if named == [address(leader), address(leader)] { Ok(()) } else { Err(named) }
-    })
-    .await;
+    let read = async || [master(&mut owner).await, master(&mut rival).await];
+    poll("both to name the leader", read, |named| *named == [address(leader), address(leader)]).await;
     assert_eq!(owner.ask("SET k a NX PX 600000").await, "+OK");
     let token = owner.number("RINGFENCE.TOKEN k a").await;
 

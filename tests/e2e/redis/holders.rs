@@ -3,7 +3,10 @@
 use std::cell::Cell;
 
 use futures::{FutureExt as _, future::join_all};
-use ringfence_harness::{TestCluster, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    wait::{poll, until},
+};
 
 use super::{
     access::{logged_in, roles_on},
@@ -107,11 +110,7 @@ async fn unlocks_have_a_bounded_reserve_far_above_a_quota() {
     assert_eq!(redis.all([fill, "SET permits 100"]).await, [NIL, "+OK"]);
     roles_on(&cluster, &[("app", &["--read", "redis/*", "--write", "redis/*"])]).await;
     let mut redis = logged_in(&cluster, "app").await;
-    until("the first count", async || {
-        let reply = redis.ask("RPUSH list 1").await;
-        if reply.starts_with("-OOM") { Ok(()) } else { Err(reply) }
-    })
-    .await;
+    poll("the first count", async || redis.ask("RPUSH list 1").await, |reply| reply.starts_with("-OOM")).await;
     let release = "EVAL \"local n = redis.call('incr', 'permits') redis.call('publish', 'freed', 0) \
         for i = 1, 2 do redis.call('setex', ARGV[1] .. i .. n, 600, ARGV[2]) end return 1\" 0";
     let release = format!("{release} {} {}", "k".repeat(900), "v".repeat(200));
@@ -132,11 +131,8 @@ async fn an_unlock_may_leave_a_message_and_a_key_at_every_storage_limit() {
         assert_eq!(redis.ask("SET k a NX EX 600").await, "+OK");
         let probe =
             "EVAL \"local s = 'x' for i = 1, 18 do s = s .. s end for i = 1, 6 do redis.call('set', i, s) end\" 0";
-        until("the first count", async || {
-            let [set, _] = redis.all([probe, "DEL 1 2 3 4 5 6"]).await;
-            if set.starts_with("-OOM") { Ok(()) } else { Err(set) }
-        })
-        .await;
+        let lines = [probe, "DEL 1 2 3 4 5 6"];
+        poll("the first count", async || redis.all(lines).await, |[set, _]| set.starts_with("-OOM")).await;
         for bytes in [60_000, 4000, 200, 1] {
             while redis.ask(&format!("SET {key} {}", "x".repeat(bytes))).await == "+OK" {
                 key += 1;

@@ -1,6 +1,6 @@
 //! The Redis commands that concern the connection itself.
 
-use ringfence_harness::{TestCluster, http, wait::until};
+use ringfence_harness::{TestCluster, http, wait::poll};
 
 use super::client::{CLOSED, NIL, Redis, begins, cluster};
 
@@ -95,9 +95,6 @@ async fn a_client_that_leaves_while_it_waits_takes_no_element() {
     let (mut redis, mut waiter) = (Redis::open(&cluster, 1).await, Redis::open(&cluster, 1).await);
     assert_eq!(waiter.ask("PING\r\nBLPOP list 0").await, "+PONG");
     drop(waiter);
-    until("the waiter's connection to end", async || {
-        Some(redis.ask("INFO clients").await).filter(|info| info.contains("connected_clients:1\r")).ok_or(())
-    })
-    .await;
+    poll("one connection", async || redis.ask("INFO clients").await, |it| it.contains("connected_clients:1\r")).await;
     assert_eq!(redis.all(["RPUSH list x", "LLEN list"]).await, [":1", ":1"]);
 }

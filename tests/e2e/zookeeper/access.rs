@@ -6,7 +6,7 @@ use ringfence_client::DeleteOptions;
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    wait::until,
+    wait::poll,
     zookeeper::{Zk, create, delete, get, set},
 };
 use ringfence_zookeeper_wire::{
@@ -16,7 +16,7 @@ use ringfence_zookeeper_wire::{
 };
 
 use super::{
-    nodes::{logged, watch_all, watches_are},
+    nodes::{watch_all, watches_are},
     sessions::cluster,
 };
 
@@ -144,12 +144,9 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
     zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
     grant_anonymous(&roles_on(&cluster).await, "zk/*").await;
     // The probe exceeds the quota only together with `/before`, so it needs the new role's count.
-    until("the first count", async || {
-        let codes = zk.codes([create("/probe", &"x".repeat(25_000), PERSISTENT), delete("/probe")]).await;
-        if codes[0] == code::SYSTEM { Ok(()) } else { Err(format!("{codes:?}")) }
-    })
-    .await;
-    logged(&cluster, "bytes_each").await;
+    let read = async || zk.codes([create("/probe", &"x".repeat(25_000), PERSISTENT), delete("/probe")]).await;
+    poll("the first count", read, |codes| codes[0] == code::SYSTEM).await;
+    cluster.until_logged(1, "bytes_each").await;
 
     let codes = zk.codes(["/1", "/2", "/3", "/4"].map(|path| create_with(path, large.clone(), PERSISTENT))).await;
     assert_eq!(codes, [0, 0, code::SYSTEM, code::SYSTEM]);
@@ -166,5 +163,5 @@ async fn a_shared_acl_counts_once_per_node_towards_the_state_limit() {
     let codes = zk.codes((0..8).map(|nth| create_with(&format!("/{nth}"), large.clone(), PERSISTENT))).await;
     assert_eq!(codes[..5], [0; 5]);
     assert_eq!(codes[5..], [code::SYSTEM; 3]);
-    logged(&cluster, "state_bytes_max").await;
+    cluster.until_logged(1, "state_bytes_max").await;
 }

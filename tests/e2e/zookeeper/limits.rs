@@ -3,7 +3,7 @@
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    wait::until,
+    wait::{poll, until},
     zookeeper::{Zk, create, delete, get, set, word},
 };
 use ringfence_zookeeper_wire::{
@@ -15,7 +15,6 @@ use tokio::io::AsyncWriteExt as _;
 
 use super::{
     access::{acl, create_with},
-    nodes::logged,
     sessions::cluster,
 };
 
@@ -45,7 +44,7 @@ async fn other_protocols_read_and_delete_long_paths_and_large_nodes() {
     assert_eq!(multi(&mut zk, [create(paths[0], &data, PERSISTENT), create("/d/z", &data, PERSISTENT)]).await, [0; 2]);
     zk.all([create(paths[1], &data, PERSISTENT), create(paths[2], &data, PERSISTENT)]).await;
     assert_eq!(zk.codes([create(&format!("{long}nn"), "", PERSISTENT)]).await, [code::BAD_ARGUMENTS]);
-    logged(&cluster, "limit of 65533 bytes in a path").await;
+    cluster.until_logged(1, "limit of 65533 bytes in a path").await;
 
     cluster.node(1).kill().await.unwrap();
     cluster.revive(1).await;
@@ -74,7 +73,7 @@ async fn the_log_names_each_limit_and_its_setting() {
     assert_eq!(zk.frame().await, None);
     for words in ["256 entries in an ACL", "1024 bytes in an ACL's id", "raise watches_each", "raise zookeeper_request"]
     {
-        logged(&cluster, words).await;
+        cluster.until_logged(1, words).await;
     }
 }
 
@@ -93,7 +92,7 @@ async fn a_hard_quota_refuses_writes_however_they_are_sent() {
     let limits = quota("/a", "count=-1,bytes=-1=;byteHardLimit=8;countHardLimit=3");
     let codes = zk.codes(limits.into_iter().chain([new("/a/2"), new("/a/3"), new("/a/2"), new("/a-/1")])).await;
     assert_eq!(codes, [0, 0, 0, 0, OVER, code::NODE_EXISTS, 0]);
-    logged(&cluster, "hard quota of 3 nodes").await;
+    cluster.until_logged(1, "hard quota of 3 nodes").await;
 
     let codes = zk.codes([delete("/a/none"), new("/a/3"), delete("/a/2"), new("/a/3")]).await;
     assert_eq!(codes, [code::NO_NODE, OVER, 0, 0]);
@@ -114,7 +113,7 @@ async fn settings_soften_quotas_and_shorten_the_life_of_containers() {
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all(quota("/c", "countHardLimit=1")).await;
     zk.all([create("/c", "", CONTAINER), create("/c/1", "", PERSISTENT), delete("/c/1")]).await;
-    logged(&cluster, "ZooKeeper quota exceeded").await;
+    cluster.until_logged(1, "ZooKeeper quota exceeded").await;
     until("the container to end", async || zk.call(get("/c", false)).await.err().ok_or("it exists")).await;
 }
 
@@ -123,9 +122,8 @@ async fn probes_have_zookeepers_fields() {
     let cluster = TestCluster::of(cluster(1)).await;
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/a", "", EPHEMERAL)]).await;
-    let says = async |probe, words: &str| {
-        until(words, async || Some(word(&cluster, 1, probe).await).filter(|it| it.contains(words)).ok_or("no")).await
-    };
+    let says =
+        async |probe, words: &str| poll(words, async || word(&cluster, 1, probe).await, |it| it.contains(words)).await;
     let line = says("cons", "lop=CREA").await;
     let names: Vec<_> = line.split(['(', ',']).filter_map(|field| Some(field.split_once('=')?.0)).collect();
     assert_eq!(names.join(" "), "queued recved sent sid lop est to lcxid lzxid lresp llat minlat avglat maxlat");

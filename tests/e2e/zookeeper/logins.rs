@@ -10,7 +10,6 @@ use ringfence_zookeeper_wire::{Acl, Request, Response, code, flags::PERSISTENT, 
 
 use super::{
     access::{acl, create_with, roles_on, set_acl},
-    nodes::logged,
     sessions::cluster,
 };
 
@@ -55,7 +54,7 @@ async fn sasl_users_and_superusers_pass_acls() {
     kafka.all([create_with("/other", acl(perms::ALL, "sasl", "other"), PERSISTENT)]).await;
     assert_eq!(kafka.call(get("/other", false)).await, Err(code::NO_AUTH));
     assert_eq!(sasl(&cluster, "kafka", "hunter2").await.err(), Some(code::AUTH_FAILED));
-    logged(&cluster, "password of the SASL user").await;
+    cluster.until_logged(1, "password of the SASL user").await;
 
     sasl(&cluster, "root", "hunter2").await.unwrap().all([get("/own", false), set_acl("/other", Acl::open())]).await;
     let mut zk = Zk::open(&cluster, 1).await;
@@ -65,7 +64,7 @@ async fn sasl_users_and_superusers_pass_acls() {
 
     assert_eq!(zk.call(Request::Sasl { token: bytes("`Kerberos") }).await, Err(code::AUTH_FAILED));
     assert_eq!(zk.frame().await, None);
-    logged(&cluster, "use DIGEST-MD5").await;
+    cluster.until_logged(1, "use DIGEST-MD5").await;
     let log = cluster.node(1).log_tail(1000);
     assert!(!log.contains("hunter") && !log.contains(SUPER_DIGEST), "{log}");
 }
@@ -74,7 +73,7 @@ async fn sasl_users_and_superusers_pass_acls() {
 async fn other_logins_and_unknown_operations_get_zookeepers_answers() {
     let cluster = TestCluster::of(cluster(1).setting("zookeeper_ensemble_names", "blue, green")).await;
     assert_eq!(sasl(&cluster, "kafka", "any").await.err(), Some(code::AUTH_FAILED));
-    logged(&cluster, "zookeeper_sasl_jaas").await;
+    cluster.until_logged(1, "zookeeper_sasl_jaas").await;
 
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all([add_auth("ensemble", "green"), get("/", false)]).await;

@@ -7,7 +7,7 @@ use ringfence_client::{Compare, DeleteOptions, Op, Txn};
 use ringfence_harness::{
     TestCluster,
     cli::{Cli, next},
-    wait::until,
+    wait::{poll, until},
     zookeeper::{Zk, create, delete, get, new_session, set, word},
 };
 use ringfence_zookeeper_wire::{
@@ -23,16 +23,9 @@ pub fn watch_all() -> Request {
     Request::AddWatch { path: "/".into(), mode: watch_mode::RECURSIVE }
 }
 
-pub async fn logged(cluster: &TestCluster, words: &str) {
-    until(words, async || cluster.node(1).log_tail(100).contains(words).then_some(()).ok_or("not logged")).await;
-}
-
 pub async fn watches_are(cluster: &TestCluster, count: usize) {
-    until("the number of watches", async || {
-        let answer = word(cluster, 1, "wchs").await;
-        if answer.ends_with(&format!("Total watches:{count}\n")) { Ok(()) } else { Err(answer) }
-    })
-    .await;
+    let read = async || word(cluster, 1, "wchs").await;
+    poll("the number of watches", read, |answer| answer.ends_with(&format!("Total watches:{count}\n"))).await;
 }
 
 #[tokio::test]
@@ -41,7 +34,7 @@ async fn native_clients_read_watch_fence_and_delete_nodes() {
     let kv = cluster.client().await.kv();
     assert_eq!(kv.put("zk/mine", "").await.unwrap().revision, 2, "the open port alone changes nothing");
     assert!(Zk::try_connect(&cluster, 1, &new_session()).await.is_none());
-    logged(&cluster, "move those keys").await;
+    cluster.until_logged(1, "move those keys").await;
     kv.delete("zk/mine").await.unwrap();
 
     let mut zk = Zk::open(&cluster, 1).await;
@@ -128,7 +121,7 @@ async fn limits_refuse_or_delay_single_requests() {
     // with a new sequence number.
     let writes = [create("/a", "", PERSISTENT), create("/b", &large, PERSISTENT), set("/a", "1")];
     assert_eq!(zk.codes(writes).await, [0, code::SYSTEM, 0]);
-    logged(&cluster, "refused a ZooKeeper client's write: the state is full").await;
+    cluster.until_logged(1, "refused a ZooKeeper client's write: the state is full").await;
     assert_eq!(
         zk.codes([get("/a", true), get("/", true), set("/a", "2"), get("/", true)]).await,
         [0, code::SYSTEM, 0, 0]
@@ -149,7 +142,7 @@ async fn a_client_that_reads_no_events_is_disconnected() {
     for _ in 0..21 {
         zk.all(repeat_n(Request::Multi(vec![delete(&path), create(&path, "", PERSISTENT)]), 100)).await;
     }
-    logged(&cluster, "unread replies and events").await;
+    cluster.until_logged(1, "unread replies and events").await;
     watches_are(&cluster, 0).await;
     assert_eq!(Zk::connect(&cluster, 1, &stuck.resumption()).await.session, stuck.session);
 }
@@ -167,7 +160,7 @@ async fn a_quota_counts_and_warns() {
     ];
     zk.all(nodes.map(|(path, data)| create(path, data, PERSISTENT))).await;
     assert_eq!(zk.node("/zookeeper/quota/a/zookeeper_stats").await.0, "count=2,bytes=5");
-    logged(&cluster, "ZooKeeper quota exceeded").await;
+    cluster.until_logged(1, "ZooKeeper quota exceeded").await;
 }
 
 #[tokio::test]
