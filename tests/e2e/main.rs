@@ -2,6 +2,7 @@
 //! `scripts/test faults::lost_disks`.
 
 mod cli;
+mod common;
 mod etcd;
 mod faults;
 mod http;

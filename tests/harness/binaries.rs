@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Output},
     sync::LazyLock,
 };
 
@@ -34,20 +34,28 @@ pub fn cli() -> &'static Path {
     &BINARIES.1
 }
 
-/// Runs `ringfenced` until it exits, without the caller's `RINGFENCE…` environment variables.
-/// Returns its exit code and its standard error.
-///
-/// # Panics
-/// If it doesn't exit.
-pub async fn run_server(arguments: &[&str]) -> (Option<i32>, String) {
-    let mut command = tokio::process::Command::new(server());
+/// Builds a command without the caller's `RINGFENCE…` environment variables.
+pub(crate) fn command(program: &Path) -> tokio::process::Command {
+    let mut command = tokio::process::Command::new(program);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("RINGFENCE") {
             command.env_remove(name);
         }
     }
-    let output = within("the server to give up", command.args(arguments).kill_on_drop(true).output()).await;
-    let output = output.unwrap_or_else(|error| panic!("{error}"));
+    command
+}
+
+/// Runs `ringfenced` until it exits.
+///
+/// # Panics
+/// If it doesn't exit.
+pub async fn ringfenced(arguments: &[&str]) -> Output {
+    within("the server to end", command(server()).args(arguments).kill_on_drop(true).output()).await.unwrap()
+}
+
+/// Runs [`ringfenced`], and returns its exit code and its standard error.
+pub async fn run_server(arguments: &[&str]) -> (Option<i32>, String) {
+    let output = ringfenced(arguments).await;
     (output.status.code(), text(&output.stderr))
 }
 

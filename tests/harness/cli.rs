@@ -5,7 +5,7 @@ use std::{
     process::{Output, Stdio},
 };
 
-use ringfence_cluster::certs;
+use ringfence_cluster::{Node, certs};
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
@@ -59,12 +59,12 @@ impl Cli {
     /// Builds a command without starting it.
     #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(binaries::cli());
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("RINGFENCE") {
-                command.env_remove(name);
-            }
-        }
+        self.program(binaries::cli(), arguments)
+    }
+
+    /// Like [`Cli::command`], for another program that calls `ringfence`, such as a shell.
+    pub fn program(&self, program: impl AsRef<Path>, arguments: &[&str]) -> Command {
+        let mut command = binaries::command(program.as_ref());
         command.env("RINGFENCE_ENDPOINTS", &self.endpoints).envs(self.environment.iter().cloned());
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
         command
@@ -123,7 +123,7 @@ impl Cli {
     /// If it can't be started.
     pub fn start(&self, arguments: &[&str]) -> (Child, Printed) {
         let mut child = self.command(&[&["--json"], arguments].concat()).stdout(Stdio::piped()).spawn().unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        let lines = printed(&mut child);
         (child, lines)
     }
 
@@ -136,6 +136,22 @@ impl Cli {
     pub async fn until_prints(&self, arguments: &[&str], holds: impl Fn(&Value) -> bool) {
         poll(&arguments.join(" "), async || self.object(arguments).await, holds).await;
     }
+
+    /// Adds a node to the cluster as a learner.
+    pub async fn add_learner(&self, node: &Node) {
+        let id = node.id().to_string();
+        self.text(&["cluster", "add", &id, "--client", node.client_address(), "--peer", node.peer_address()]).await;
+    }
+}
+
+/// Takes a program's standard output, which must be a pipe.
+pub fn printed(child: &mut Child) -> Printed {
+    BufReader::new(child.stdout.take().unwrap()).lines()
+}
+
+/// The next line that a program prints. Panics if it prints none.
+pub async fn next_line(lines: &mut Printed) -> String {
+    within("a line", lines.next_line()).await.unwrap().expect("a further line")
 }
 
 /// The next object that a program prints.
@@ -143,6 +159,6 @@ impl Cli {
 /// # Panics
 /// If it prints none.
 pub async fn next(lines: &mut Printed) -> Value {
-    let line = within("a line", lines.next_line()).await.unwrap().expect("a further line");
+    let line = next_line(lines).await;
     serde_json::from_str(&line).unwrap_or_else(|error| panic!("{error} in {line}"))
 }

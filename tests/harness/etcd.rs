@@ -33,6 +33,8 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 
+use super::raw::bytes;
+
 /// The timeout after which a call moves to another member.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a claim may wait.
@@ -98,7 +100,7 @@ impl Etcd {
         let compare = Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Create.into(),
-            key: text(key),
+            key: bytes(key),
             range_end: Bytes::new(),
             target_union: Some(TargetUnion::CreateRevision(created)),
         };
@@ -143,7 +145,7 @@ impl Etcd {
 
     /// Waits until a key is deleted at revision `from` or later.
     async fn deleted(&self, key: &str, from: i64) -> Result<(), Status> {
-        let create = WatchCreateRequest { key: text(key), start_revision: from, ..WatchCreateRequest::default() };
+        let create = WatchCreateRequest { key: bytes(key), start_revision: from, ..WatchCreateRequest::default() };
         let mut responses = self.open(create).await?;
         while let Some(response) = responses.message().await? {
             if response.canceled {
@@ -269,7 +271,7 @@ impl Etcd {
         };
         match way {
             Way::Lock => {
-                let request = LockRequest { name: text(name), lease: lease.id };
+                let request = LockRequest { name: bytes(name), lease: lease.id };
                 let lock = async |member| LockClient::new(member).lock(request).await;
                 let key = self.call(WAIT_TIMEOUT, lock).await?.key;
                 let own = self.range(RangeRequest { key: key.clone(), ..RangeRequest::default() }).await?.0;
@@ -277,14 +279,14 @@ impl Etcd {
                 Ok(held(key, created))
             }
             Way::Campaign => {
-                let request = CampaignRequest { name: text(name), lease: lease.id, value: text("etcd") };
+                let request = CampaignRequest { name: bytes(name), lease: lease.id, value: bytes("etcd") };
                 let campaign = async |member| ElectionClient::new(member).campaign(request).await;
                 let leader = self.call(WAIT_TIMEOUT, campaign).await?.leader.unwrap_or_default();
                 Ok(held(leader.key, leader.rev))
             }
             Way::Transactions => {
                 let key = format!("{name}/{:x}", lease.id);
-                let get = Op::RequestRange(RangeRequest { key: text(&key), ..RangeRequest::default() });
+                let get = Op::RequestRange(RangeRequest { key: bytes(&key), ..RangeRequest::default() });
                 let done = self.txn((&key, 0), vec![Op::RequestPut(put(&key, "", lease.id))], vec![get]).await?;
                 let created = match &done.responses[..] {
                     [ResponseOp { response: Some(Done::ResponseRange(found)) }] => found.kvs[0].create_revision,
@@ -293,7 +295,7 @@ impl Etcd {
                 timeout(WAIT_TIMEOUT, self.turn(name, &key, created))
                     .await
                     .unwrap_or_else(|_| Err(Status::unavailable("waited for long")))?;
-                Ok(held(text(&key), created))
+                Ok(held(bytes(&key), created))
             }
         }
     }
@@ -302,8 +304,8 @@ impl Etcd {
     async fn turn(&self, name: &str, key: &str, created: i64) -> Result<(), Status> {
         loop {
             let older = RangeRequest {
-                key: text(&format!("{name}/")),
-                range_end: text(&format!("{name}0")),
+                key: bytes(&format!("{name}/")),
+                range_end: bytes(&format!("{name}0")),
                 sort_order: SortOrder::Descend.into(),
                 sort_target: SortTarget::Create.into(),
                 max_create_revision: created - 1,
@@ -314,7 +316,7 @@ impl Etcd {
             let Some(before) = found.first() else { break };
             self.deleted(&String::from_utf8_lossy(&before.key), revision).await?;
         }
-        let own = self.range(RangeRequest { key: text(key), ..RangeRequest::default() }).await?.0;
+        let own = self.range(RangeRequest { key: bytes(key), ..RangeRequest::default() }).await?.0;
         let is_there = own.first().is_some_and(|own| own.create_revision == created);
         if is_there { Ok(()) } else { Err(Status::aborted("the lease is over")) }
     }
@@ -332,15 +334,15 @@ impl Etcd {
         let Held { way, name, lease, key, token } = held;
         match way {
             Way::Lock => {
-                let request = UnlockRequest { key: text(&key) };
+                let request = UnlockRequest { key: bytes(&key) };
                 self.call(CALL_TIMEOUT, async |member| LockClient::new(member).unlock(request).await).await?;
             }
             Way::Transactions => {
-                let request = DeleteRangeRequest { key: text(&key), ..DeleteRangeRequest::default() };
+                let request = DeleteRangeRequest { key: bytes(&key), ..DeleteRangeRequest::default() };
                 self.call(CALL_TIMEOUT, async |member| KvClient::new(member).delete_range(request).await).await?;
             }
             Way::Campaign => {
-                let leader = LeaderKey { name: text(&name), key: text(&key), rev: signed(token), lease };
+                let leader = LeaderKey { name: bytes(&name), key: bytes(&key), rev: signed(token), lease };
                 let request = ResignRequest { leader: Some(leader) };
                 self.call(CALL_TIMEOUT, async |member| ElectionClient::new(member).resign(request).await).await?;
             }
@@ -350,11 +352,7 @@ impl Etcd {
 }
 
 fn put(key: &str, value: &str, lease: i64) -> PutRequest {
-    PutRequest { key: text(key), value: text(value), lease, ..PutRequest::default() }
-}
-
-fn text(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
+    PutRequest { key: bytes(key), value: bytes(value), lease, ..PutRequest::default() }
 }
 
 fn signed(revision: u64) -> i64 {

@@ -25,6 +25,10 @@ use crate::{
     wait::{poll, within},
 };
 
+/// The usual number of clients that compete for the lock.
+pub const CLIENTS: ClientId = 4;
+/// The number of times that the lock must be taken and released to show that the cluster works.
+pub const TURNS: u64 = 10;
 /// The contended lock.
 pub const LOCK: &str = "contended";
 /// The key that only the lock's owner may write.

@@ -14,12 +14,11 @@ use std::{
 
 use ringfence_client::{Client, Op, SessionOptions, Txn};
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, load::Load};
+use ringfence_harness::{
+    TestCluster, binaries,
+    load::{CLIENTS, Load, TURNS},
+};
 
-/// The number of clients that compete for the lock.
-const CLIENTS: u32 = 4;
-/// The number of times that the clients must take the lock to show that the cluster works.
-const TURNS: u64 = 10;
 /// The feature level that added nested transactions.
 const LEVEL_OF_NESTED: u32 = 2;
 /// A session TTL that is longer than the whole run, so that only a bug could end the session.

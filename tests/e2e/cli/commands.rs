@@ -8,9 +8,11 @@ use ringfence_harness::{
     cli::{Cli, Printed, next},
     wait::{poll, until, within},
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::process::Child;
+
+use crate::common::{send_signal, terminate};
 
 /// A script that prints its process id and waits forever.
 const WAITING: &str = "echo '{\"pid\":'$$'}'; while :; do sleep 1; done";
@@ -27,10 +29,6 @@ fn state(pid: i64) -> Option<(char, i64)> {
 
 async fn until_stopped(pid: i64) {
     poll("the command to be stopped", async || state(pid), |state| matches!(state, Some(('T', _)))).await;
-}
-
-fn signal(pid: i64, signal: Signal) {
-    kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
 fn id(child: &Child) -> i64 {
@@ -57,7 +55,7 @@ async fn signals_end_a_command_that_is_stopped() {
         let (mut child, mut lines) = cli.start(arguments);
         let command = pid(&mut lines).await;
         until_stopped(command).await;
-        signal(id(&child), asked);
+        send_signal(id(&child), asked);
         let status = within("the command to end", child.wait()).await.unwrap();
         assert_eq!((status.code(), state(command)), (Some(code), None), "{asked:?}");
         assert_eq!(cli.object(&["lock", "show", "l"]).await["owning"], 0);
@@ -72,7 +70,7 @@ async fn a_stopped_subprocess_ends_with_its_command() {
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
     let part = pid(&mut lines).await;
     until_stopped(part).await;
-    signal(id(&child), Signal::TERM);
+    terminate(&child);
     assert_eq!(within("the command to end", child.wait()).await.unwrap().code(), Some(143));
     assert_eq!(state(part), None);
 }
@@ -95,18 +93,11 @@ async fn a_stopped_command_ends_when_its_lock_is_lost() {
 
 /// Builds a command that runs `script` in a new pseudo-terminal, in a shell with job control.
 fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
-    let mut command = tokio::process::Command::new("python3");
     let program = "import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))";
-    command.args(["-c", program, "sh", "-c", &format!("set -m; {script}")]);
-    for (name, value) in cli.command(&[]).as_std().get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
+    let mut command = cli.program("python3", &["-c", program, "sh", "-c", &format!("set -m; {script}")]);
     // Python copies its standard input to the terminal, so give it a pipe instead of the test's
     // input.
-    command.env("CLI", binaries::cli()).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+    command.env("CLI", binaries::cli()).stdin(Stdio::piped()).stdout(Stdio::piped());
     command
 }
 
@@ -129,7 +120,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
     let mut shell = in_terminal(&cli, &format!("{reading} & wait $!; exit $?")).spawn().unwrap();
     let command = started().await;
     until_stopped(command).await;
-    signal(state(command).unwrap().1, Signal::TERM);
+    send_signal(state(command).unwrap().1, Signal::TERM);
     let status = within("the shell to end", shell.wait()).await.unwrap();
     assert_eq!((status.code(), state(command)), (Some(143), None));
     assert_eq!(cli.object(&["lock", "show", "l"]).await["owning"], 0);
@@ -160,7 +151,7 @@ async fn orphans_of_a_command_leave_no_zombies() {
         if children == [command] { Ok(()) } else { Err(children) }
     })
     .await;
-    signal(command, Signal::KILL);
+    send_signal(command, Signal::KILL);
     assert_eq!(within("the command to end", child.wait()).await.unwrap().code(), Some(137), "its own status is kept");
 }
 
@@ -208,11 +199,6 @@ async fn a_run_within_a_run() {
     assert_eq!(within("the holder to notice", holder.wait()).await.unwrap().code(), Some(75));
 }
 
-/// Starts the only node again.
-async fn revive(cluster: &TestCluster) {
-    cluster.start_node(1).await.unwrap();
-}
-
 #[tokio::test]
 async fn waits_survive_outages_and_candidates_campaign_again() {
     let cluster = TestCluster::start(1).await;
@@ -234,7 +220,7 @@ async fn waits_survive_outages_and_candidates_campaign_again() {
     until("the leader's command to be ended", async || state(command).map_or(Ok(()), Err)).await;
     let late = cli.command(&["--timeout", "100ms", "lock", "run", "m", "--wait", "10m", "--", "echo", "ran"]).output();
     let late = tokio::spawn(late);
-    revive(&cluster).await;
+    cluster.revive(1).await;
 
     for mut waiting in waiting {
         let output = within("the wait to end", async { waiting.wait().await }).await.unwrap();
@@ -245,7 +231,7 @@ async fn waits_survive_outages_and_candidates_campaign_again() {
     let second = next(&mut led).await.as_u64().unwrap();
     assert!(second > first);
 
-    signal(id(&candidate), Signal::TERM);
+    terminate(&candidate);
     let ended = within("the candidate to end", candidate.wait_with_output()).await.unwrap();
     assert_eq!(ended.status.code(), Some(143));
 }
@@ -262,7 +248,7 @@ async fn a_deposed_candidate_campaigns_again() {
     assert!(next(&mut led).await.as_u64().unwrap() > first);
     assert_eq!(state(command), None, "the one before has ended");
     pid(&mut led).await;
-    signal(id(&candidate), Signal::TERM);
+    terminate(&candidate);
     let ended = within("the candidate to end", candidate.wait_with_output()).await.unwrap();
     assert_eq!(ended.status.code(), Some(143));
 }

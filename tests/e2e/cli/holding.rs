@@ -9,11 +9,10 @@ use ringfence_harness::{
     wait::{until, within},
 };
 
-use crate::native::lock_sets::{TTL, queue_has};
-
-fn words(line: &str) -> Vec<&str> {
-    line.split(' ').collect()
-}
+use crate::{
+    common::words,
+    native::lock_sets::{TTL, queue_has},
+};
 
 #[tokio::test]
 async fn a_command_gets_the_tokens_of_its_set_in_the_order_of_the_names() {

@@ -15,7 +15,9 @@ use ringfence_harness::{
     wait::{poll, until, within},
 };
 use serde_json::Value;
-use tonic::{Request, transport::Channel};
+use tonic::transport::Channel;
+
+use crate::common::{with_header, write_file};
 
 /// All keys with their values and sessions.
 async fn keys(cli: &Cli) -> BTreeMap<String, (Value, Value)> {
@@ -112,12 +114,7 @@ async fn an_import_reports_what_it_cannot_import() {
     assert!(missing["message"].as_str().is_some_and(|reported| reported.contains(&closed)), "{missing}");
 
     let place = tempfile::tempdir().unwrap();
-    let file = |name: &str, password: &str| {
-        let file = place.path().join(name);
-        std::fs::write(&file, password).unwrap();
-        file.display().to_string()
-    };
-    let (right, wrong) = (file("right", "secret"), file("wrong", "other"));
+    let (right, wrong) = (write_file(place.path(), "right", "secret"), write_file(place.path(), "wrong", "other"));
     let admin = there.at_home(place.path());
     admin.text(&["access", "on", "--admin", "root", "--password-file", &right]).await;
     admin.text(&["kv", "put", "a", "1"]).await;
@@ -192,12 +189,6 @@ async fn watches_from_before_an_import_are_cancelled_as_compacted() {
     drop((lease, there));
 }
 
-fn by<T>(token: &str, request: T) -> Request<T> {
-    let mut request = Request::new(request);
-    request.metadata_mut().insert("token", token.parse().unwrap());
-    request
-}
-
 /// Adds an admin to an etcd and enables authentication.
 async fn enforce(channel: &Channel) {
     let mut auth = AuthClient::new(channel.clone());
@@ -247,9 +238,10 @@ async fn an_import_outlives_the_tokens_of_etcd_and_counts_what_is_here() {
     // too.
     let token = log_in(&channel).await;
     let read = || RangeRequest { key: "a".into(), ..Default::default() };
-    until("the token to end", async || kv().range(by(&token, read())).await.map_or(Ok(()), Err)).await;
+    until("the token to end", async || kv().range(with_header("token", &token, read())).await.map_or(Ok(()), Err))
+        .await;
     let token = log_in(&channel).await;
-    kv().put(by(&token, PutRequest { key: "after".into(), ..Default::default() })).await.unwrap();
+    kv().put(with_header("token", &token, PutRequest { key: "after".into(), ..Default::default() })).await.unwrap();
     let followed = next(&mut lines).await;
     assert!(followed["event"] == "followed", "it doesn't begin again: {followed}");
     poll("the key to follow", async || keys(&here).await, |keys| keys.contains_key("after")).await;

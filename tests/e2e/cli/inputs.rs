@@ -8,36 +8,23 @@ use std::{
     process::Stdio,
 };
 
-use ringfence_harness::{TestCluster, binaries, cli::Cli, raw::text, wait::within};
-use serde_json::Value;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    process::Command,
+use ringfence_harness::{
+    TestCluster, binaries,
+    cli::{Cli, next_line, printed},
+    raw::text,
+    wait::within,
 };
+use serde_json::Value;
+use tokio::{io::AsyncWriteExt, process::Command};
 
-/// Encodes a text as Windows PowerShell does.
-fn utf16(text: &str) -> Vec<u8> {
-    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
-}
-
-fn path(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
+use crate::common::{path, utf16};
 
 /// Runs a shell command in which `ringfence` calls the CLI under test. Returns the exit code,
 /// standard output and standard error.
 async fn shell(cli: &Cli, directory: &Path, line: &str) -> (Option<i32>, String, String) {
-    let own = cli.command(&[]);
-    let mut command = Command::new("bash");
-    for (name, value) in own.as_std().get_envs() {
-        match value {
-            Some(value) => command.env(name, value),
-            None => command.env_remove(name),
-        };
-    }
     let line = format!("ringfence() {{ {:?} \"$@\"; }}; {line}", binaries::cli());
-    command.current_dir(directory).args(["-o", "pipefail", "-c", &line]).stdin(Stdio::null()).kill_on_drop(true);
-    let output = within("the shell to end", command.output()).await.unwrap();
+    let mut command = cli.program("bash", &["-o", "pipefail", "-c", &line]);
+    let output = within("the shell to end", command.current_dir(directory).output()).await.unwrap();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
@@ -56,10 +43,9 @@ async fn the_server_reports_its_data_directory_at_startup() {
     };
     let reported = async |data: Option<&str>| {
         let mut server = start(data);
-        let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
-        let mut next = async || within("a line", lines.next_line()).await.unwrap().unwrap();
-        assert!(next().await.starts_with("ringfenced is ready on "));
-        let line = next().await;
+        let mut lines = printed(&mut server);
+        assert!(next_line(&mut lines).await.starts_with("ringfenced is ready on "));
+        let line = next_line(&mut lines).await;
         server.kill().await.unwrap();
         line
     };
@@ -206,7 +192,7 @@ async fn endpoints_and_certificates_are_accepted_as_env_files_write_them() {
         command.env("RINGFENCE_CERT", format!("'{}'", own.cert.display())).env("RINGFENCE_CERT_KEY", &own.key);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().unwrap();
-        let _ = child.stdin.take().unwrap().write_all(&fs::read(ca_of(&cluster)).unwrap()).await;
+        let _ = child.stdin.take().unwrap().write_all(&fs::read(cluster.certs().join("ca.pem")).unwrap()).await;
         within("the command to end", child.wait_with_output()).await.unwrap()
     };
     let address = cluster.node(1).client_address();
@@ -221,8 +207,4 @@ async fn endpoints_and_certificates_are_accepted_as_env_files_write_them() {
     }
     let output = run(address.to_owned(), "\"/ca.pem".to_owned(), &["kv", "list"]).await;
     assert!(text(&output.stderr).contains("--cacert or RINGFENCE_CACERT has an unmatched quote"), "{output:?}");
-}
-
-fn ca_of(cluster: &TestCluster) -> std::path::PathBuf {
-    cluster.certs().join("ca.pem")
 }

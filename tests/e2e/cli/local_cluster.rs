@@ -5,13 +5,15 @@ use std::{
     process::{Command as Blocking, Output, Stdio},
 };
 
-use ringfence_harness::{binaries, raw::Raw, raw::text, wait::within};
+use ringfence_harness::{
+    binaries,
+    cli::{next_line, printed},
+    raw::{Raw, text},
+    wait::within,
+};
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::Command,
-};
+use tokio::process::Command;
 
 /// A `scripts/cluster` cluster in a temporary directory. Dropping this value stops the cluster.
 struct LocalCluster {
@@ -116,16 +118,14 @@ async fn logs_are_shown_and_followed() {
     assert_eq!(cluster.done(&["logs", "1", "-n", "1"]).await.lines().count(), 1);
 
     let mut follower = cluster.command(&["logs", "-f", "1"]).stdout(Stdio::piped()).spawn().unwrap();
-    let mut lines = BufReader::new(follower.stdout.take().unwrap()).lines();
-    within("what is there already", lines.next_line()).await.unwrap().unwrap();
+    let mut lines = printed(&mut follower);
+    next_line(&mut lines).await;
     cluster.done(&["restart", "1"]).await;
     // After the restart the node logs "ready" again, so following the log must print that line a
     // second time.
     let mut ready = 0;
     while ready < 2 {
-        let line =
-            within("a further line", lines.next_line()).await.unwrap().expect("it follows until it is interrupted");
-        ready += usize::from(line.contains("ringfenced is ready"));
+        ready += usize::from(next_line(&mut lines).await.contains("ringfenced is ready"));
     }
     follower.kill().await.unwrap();
     assert_eq!(cluster.conditions().await, ["running"], "the node itself runs on");

@@ -44,8 +44,7 @@ impl Fleet {
 
     /// Runs `ringfence once` until it exits. Returns the exit code and the output.
     async fn run(&self, options: &[&str], job: &str) -> (Option<i32>, String) {
-        let output = within("the call to end", self.command(options, job).output()).await.unwrap();
-        (output.status.code(), text(&output.stdout) + &text(&output.stderr))
+        ended(self.command(options, job).spawn().unwrap()).await
     }
 
     fn file(&self, name: &str) -> PathBuf {

@@ -4,11 +4,12 @@ use std::{collections::BTreeSet, process::Stdio};
 
 use ringfence_harness::{
     TestCluster,
-    cli::{Cli, next},
+    cli::{Cli, next, printed},
     wait::{poll, within},
 };
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt, BufReader};
+
+use crate::common::write_file;
 
 #[tokio::test]
 async fn keys_and_transactions() {
@@ -123,7 +124,7 @@ async fn elections() {
     let mut candidate = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let leading = next(&mut seen).await;
     assert_eq!(leading["leader"]["value"], "ann");
-    let mut lines = BufReader::new(candidate.stdout.take().unwrap()).lines();
+    let mut lines = printed(&mut candidate);
     assert_eq!(next(&mut lines).await, leading["leader"]["token"]);
     assert_eq!(cli.text(&["elect", "leader", "e"]).await.trim(), "ann");
     // The leader proclaims a new value. Only the leader's own session may do that.
@@ -176,9 +177,7 @@ async fn the_cluster() {
 async fn a_program_without_a_login_learns_how_to_get_one() {
     let cluster = TestCluster::start(1).await;
     let (home, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let password = place.path().join("password");
-    std::fs::write(&password, "wonderland\n").unwrap();
-    let password = password.to_str().unwrap();
+    let password: &str = &write_file(place.path(), "password", "wonderland\n");
     let cli = Cli::of(&cluster).at_home(home.path());
     cli.text(&["access", "on", "--admin", "alice", "--password-file", password]).await;
     let reported = cli.text(&["login", "alice", "--password-file", password]).await;

@@ -4,15 +4,16 @@ use std::{fs, process::Stdio};
 
 use ringfence_harness::{
     TestCluster,
-    cli::{Cli, Printed},
+    cli::{Cli, Printed, next_line, printed},
     wait::within,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tokio::{
-    io::{AsyncBufReadExt, BufReader},
     process::Child,
     signal::unix::{SignalKind, signal},
 };
+
+use crate::common::send_signal;
 
 /// A command that prints its process id, and then waits.
 const WORK: &str = "sh -c 'echo $$; exec sleep 600'";
@@ -22,20 +23,12 @@ const WORK: &str = "sh -c 'echo $$; exec sleep 600'";
 fn start(cli: &Cli, command: &str, script: &str) -> (Child, Printed) {
     let words: Vec<_> = command.split(' ').chain(["--ttl", "1h", "--", "sh", "-c", script]).collect();
     let mut child = cli.command(&words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let lines = printed(&mut child);
     (child, lines)
-}
-
-async fn next_line(lines: &mut Printed) -> String {
-    within("a line", lines.next_line()).await.unwrap().unwrap()
 }
 
 fn is_running(pid: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
-}
-
-fn send(pid: u32, signal: Signal) {
-    kill_process(Pid::from_raw(pid.try_into().unwrap()).unwrap(), signal).unwrap();
 }
 
 #[tokio::test]
@@ -51,7 +44,7 @@ async fn a_signal_ends_work_that_has_left_the_commands_process_group() {
         for (script, signal) in scripts.iter().zip([Signal::TERM, Signal::ALARM, Signal::TERM]) {
             let (mut holder, mut lines) = start(&cli, command, script);
             let work = next_line(&mut lines).await;
-            send(holder.id().unwrap(), signal);
+            send_signal(holder.id().unwrap(), signal);
             within("the holder's end", holder.wait()).await.unwrap();
             assert!(!is_running(&work), "{command} -- {script}");
         }
@@ -71,7 +64,7 @@ async fn a_command_that_exits_by_itself_leaves_only_its_daemons_running() {
         assert!(within("the holder's end", holder.wait()).await.unwrap().success());
         assert_eq!(is_running(&work), stays, "{wrapper}");
         if stays {
-            send(work.parse().unwrap(), Signal::KILL);
+            send_signal(work.parse::<u32>().unwrap(), Signal::KILL);
         }
     }
 }
@@ -101,7 +94,7 @@ async fn a_job_that_exits_with_0_after_a_signal_runs_again() {
     for signal in [Signal::HUP, Signal::TERM] {
         let (mut holder, mut lines) = start(&cli, "once job", "trap 'exit 0' HUP TERM; echo up; sleep 600 & wait");
         next_line(&mut lines).await;
-        send(holder.id().unwrap(), signal);
+        send_signal(holder.id().unwrap(), signal);
         assert_eq!(within("the holder's end", holder.wait()).await.unwrap().code(), Some(143));
     }
     assert_eq!(cli.text(&["once", "job", "--", "echo", "again"]).await, "again\n");

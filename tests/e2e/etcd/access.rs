@@ -6,17 +6,13 @@ use ringfence_etcd::proto::{
     etcdserverpb::{auth_client::AuthClient, kv_client::KvClient, watch_client::WatchClient, *},
 };
 use ringfence_harness::TestCluster;
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Code, Request, transport::Channel};
 
-fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
-    let status = answer.unwrap_err();
-    (status.code(), status.message().strip_prefix("etcdserver: ").unwrap().to_owned())
-}
+use super::calls::refused;
+use crate::common::with_header;
 
 fn by<T>(token: &str, request: T) -> Request<T> {
-    let mut request = Request::new(request);
-    request.metadata_mut().insert("token", token.parse().unwrap());
-    request
+    with_header("token", token, request)
 }
 
 async fn add_user(auth: &mut AuthClient<Channel>, name: &str, role: &str) {

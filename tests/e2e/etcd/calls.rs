@@ -1,7 +1,6 @@
 //! Responses to etcd's clients, checked field by field where clients depend on them. The tests use
 //! clients generated from the etcd API's proto files.
 
-use bytes::Bytes;
 use ringfence_etcd::proto::{
     etcdserverpb::{
         compare::{CompareResult, CompareTarget, TargetUnion},
@@ -15,7 +14,7 @@ use ringfence_etcd::proto::{
     },
     mvccpb::KeyValue,
 };
-use ringfence_harness::TestCluster;
+use ringfence_harness::{TestCluster, raw::bytes};
 use tonic::{Code, Response, Status, transport::Channel};
 
 struct Calls {
@@ -44,7 +43,7 @@ impl Calls {
     }
 
     async fn delete(&mut self, key: &str) -> (i64, i64) {
-        let delete = DeleteRangeRequest { key: text(key), ..Default::default() };
+        let delete = DeleteRangeRequest { key: bytes(key), ..Default::default() };
         let done = self.kv.delete_range(delete).await.unwrap().into_inner();
         (done.deleted, revision(done.header))
     }
@@ -59,20 +58,16 @@ impl Calls {
     }
 }
 
-fn text(text: &str) -> Bytes {
-    Bytes::copy_from_slice(text.as_bytes())
-}
-
 fn put(key: &str, value: &str) -> PutRequest {
-    PutRequest { key: text(key), value: text(value), ..Default::default() }
+    PutRequest { key: bytes(key), value: bytes(value), ..Default::default() }
 }
 
 fn one(key: &str) -> RangeRequest {
-    RangeRequest { key: text(key), ..Default::default() }
+    RangeRequest { key: bytes(key), ..Default::default() }
 }
 
 fn all(key: &str, end: &str) -> RangeRequest {
-    RangeRequest { range_end: text(end), ..one(key) }
+    RangeRequest { range_end: bytes(end), ..one(key) }
 }
 
 fn revision(header: Option<ResponseHeader>) -> i64 {
@@ -83,14 +78,14 @@ fn keys(answer: &RangeResponse) -> Vec<&str> {
     answer.kvs.iter().map(|kv| std::str::from_utf8(&kv.key).unwrap()).collect()
 }
 
-fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
+pub fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String) {
     let status = answer.unwrap_err();
     (status.code(), status.message().strip_prefix("etcdserver: ").unwrap().to_owned())
 }
 
 fn compare(key: &str, result: CompareResult, target: CompareTarget, operand: TargetUnion) -> Compare {
     let (result, target) = (result.into(), target.into());
-    Compare { result, target, key: text(key), target_union: Some(operand), ..Default::default() }
+    Compare { result, target, key: bytes(key), target_union: Some(operand), ..Default::default() }
 }
 
 #[tokio::test]
@@ -175,14 +170,14 @@ async fn a_transaction_is_one_revision() {
     assert_eq!((put_done.header, seen.count), (Some(alone), 1), "reads see the writes before them");
     assert!(!inner.succeeded, "comparisons see the state before any write");
 
-    let delete = || Op::RequestDeleteRange(DeleteRangeRequest { key: text("n"), ..Default::default() });
+    let delete = || Op::RequestDeleteRange(DeleteRangeRequest { key: bytes("n"), ..Default::default() });
     assert!(calls.txn(vec![], vec![delete(), delete()]).await.unwrap().succeeded);
     let duplicate = (Code::InvalidArgument, "duplicate key given in txn request".to_owned());
     assert_eq!(refused(calls.txn(vec![], vec![delete(), Op::RequestPut(put("n", ""))]).await), duplicate);
     let many = (0..129).map(|number| Op::RequestPut(put(&number.to_string(), ""))).collect();
     assert_eq!(refused(calls.txn(vec![], many).await).1, "too many operations in txn request");
 
-    let operand = || TargetUnion::Value(text("x"));
+    let operand = || TargetUnion::Value(bytes("x"));
     for (key, holds) in [("t", true), ("absent", false)] {
         let unequal = compare(key, CompareResult::NotEqual, CompareTarget::Value, operand());
         assert_eq!(calls.txn(vec![unequal], vec![]).await.unwrap().succeeded, holds, "{key}");
@@ -239,7 +234,7 @@ async fn leases_behave_as_in_etcd() {
     assert_eq!(kept.message().await.unwrap(), None);
     let about = |id| LeaseTimeToLiveRequest { id, keys: true };
     let known = calls.lease.lease_time_to_live(about(7)).await.unwrap().into_inner();
-    assert_eq!((known.granted_ttl, known.keys), (60, vec![text("l/1"), text("l/2")]));
+    assert_eq!((known.granted_ttl, known.keys), (60, vec![bytes("l/1"), bytes("l/2")]));
     assert_eq!(calls.lease.lease_time_to_live(about(99)).await.unwrap().into_inner().ttl, -1);
     let before = revision(calls.range(one("l/1")).await.header);
     calls.lease.lease_revoke(LeaseRevokeRequest { id: 7 }).await.unwrap();

@@ -1,33 +1,18 @@
 //! Snapshots in etcd's own format, restored into etcd and into Ringfence.
 
-use std::{
-    fs::{self, File},
-    io::Write as _,
-    path::Path,
-};
+use std::path::Path;
 
 use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::{
-    etcdserverpb::{
-        auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
-        *,
-    },
+    etcdserverpb::{auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, *},
     mvccpb::KeyValue,
 };
-use ringfence_harness::{TestCluster, binaries::run_server, cli::Cli, raw::try_acquire, real_etcd::Programs};
+use ringfence_harness::{TestCluster, cli::Cli, raw::try_acquire, real_etcd::Programs};
 use ringfence_proto::v1::{LockMode, LockTryAcquireRequest};
 use serde_json::Value;
 use tonic::{Request, transport::Channel};
 
-/// Saves a snapshot to `file`, as `etcdctl snapshot save` does.
-async fn save(cluster: &TestCluster, file: &Path) {
-    let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
-    let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
-    let mut file = File::create(file).unwrap();
-    while let Some(part) = parts.message().await.unwrap() {
-        file.write_all(&part.blob).unwrap();
-    }
-}
+use crate::common::{roles_on, save_as_etcdctl};
 
 /// Reads all keys with their metadata, through etcd's API.
 async fn keys(channel: &Channel) -> Vec<KeyValue> {
@@ -76,8 +61,7 @@ async fn etcd_starts_from_our_snapshot_with_all_data_that_it_supports() {
     assert!(saved.status.success(), "{saved:?}");
     etcd.restore(&file, &data);
     let etcd = etcd.start(&data, &[]).await;
-    let (there, here) = (etcd.connect().await, Channel::from_shared(cluster.endpoints().remove(0)).unwrap());
-    let here = here.connect().await.unwrap();
+    let (there, here) = (etcd.connect().await, cluster.raw(1).channel);
     assert_eq!(keys(&there).await, keys(&here).await);
     assert_eq!(leases(&there).await, leases(&here).await);
     let users = AuthClient::new(there.clone()).user_list(AuthUserListRequest {}).await.unwrap().into_inner().users;
@@ -96,10 +80,8 @@ async fn old_passwords_do_not_work_in_an_etcd_restored_from_our_snapshot() {
     let Some(etcd) = Programs::find() else { return };
     let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
-    let (file, data, password) = (place.path().join("db"), place.path().join("data"), place.path().join("password"));
-    fs::write(&password, "secret").unwrap();
-    let cli = Cli::of(&cluster).at_home(place.path());
-    cli.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
+    let (file, data) = (place.path().join("db"), place.path().join("data"));
+    roles_on(&cluster, &[]).await;
     let login = ["--user", "alice:secret", "--endpoints", &cluster.endpoints()[0]];
     let saved = etcd.client(&[&login[..], &["snapshot", "save", file.to_str().unwrap()]].concat());
     assert!(saved.status.success(), "{saved:?}");
@@ -121,16 +103,14 @@ async fn restoring_our_etcd_snapshot_loses_nothing() {
     let cluster = used().await;
     let place = tempfile::tempdir().unwrap();
     let file = place.path().join("snapshot.db");
-    save(&cluster, &file).await;
+    save_as_etcdctl(&cluster, &file).await;
     let file = file.to_str().unwrap();
     let before = Cli::of(&cluster);
     let reported = before.object(&["backup", "inspect", file]).await;
     assert_eq!((&reported["cluster"], &reported["claims"], &reported["keys"]), (&"test".into(), &2.into(), &71.into()));
 
     let new = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
-    let config = new.node(1).config().display().to_string();
-    let (code, said) = run_server(&["restore", file, "--config", &config]).await;
-    assert_eq!(code, Some(0), "{said}");
+    new.restore(1, file).await;
     new.revive(1).await;
     let after = Cli::of(&new);
     let owners = async |cli: &Cli| {
@@ -143,10 +123,7 @@ async fn restoring_our_etcd_snapshot_loses_nothing() {
     for list in [["user", "list"], ["role", "list"], ["session", "list"]] {
         assert_eq!(after.objects(&list).await.len(), before.objects(&list).await.len(), "{list:?}");
     }
-    let channel = async |cluster: &TestCluster| {
-        Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect().await.unwrap()
-    };
-    assert_eq!(keys(&channel(&new).await).await, keys(&channel(&cluster).await).await);
+    assert_eq!(keys(&new.raw(1).channel).await, keys(&cluster.raw(1).channel).await);
 }
 
 #[tokio::test]

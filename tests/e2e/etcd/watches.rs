@@ -13,12 +13,14 @@ use ringfence_etcd::proto::{
 };
 use ringfence_harness::{
     TestCluster,
-    raw::text,
+    raw::{bytes, text},
     wait::{until, within},
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Streaming, transport::Channel};
+
+use crate::common::with_header;
 
 /// One node, and one stream of watches.
 struct Stream {
@@ -74,10 +76,6 @@ impl Stream {
         let put = PutRequest { key: bytes(key), value: value.into(), ..PutRequest::default() };
         self.kv.put(put).await.unwrap().into_inner().header.unwrap().revision
     }
-}
-
-fn bytes(text: &str) -> bytes::Bytes {
-    bytes::Bytes::copy_from_slice(text.as_bytes())
 }
 
 /// Builds a request to watch all keys that begin with `w/`, from `start_revision` on.
@@ -219,8 +217,7 @@ async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(all(0))) };
     let (requests, receiver) = mpsc::unbounded_channel();
     requests.send(create).unwrap();
-    let mut request = tonic::Request::new(UnboundedReceiverStream::new(receiver));
-    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
+    let request = with_header("hasleader", "true", UnboundedReceiverStream::new(receiver));
     let mut responses = within("a stream", client.watch(request)).await.unwrap().into_inner();
     assert!(within("the watch", responses.message()).await.unwrap().unwrap().created);
     for other in cluster.ids().into_iter().filter(|id| *id != leader) {

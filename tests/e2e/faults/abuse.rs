@@ -119,9 +119,9 @@ async fn watches_that_nobody_reads() {
     for _ in 0..WATCHES {
         // Give each watch its own connection, so that one watch's unread bytes don't block another
         // watch.
-        unread.push(watch(&mut cluster.raw(1)).await);
+        unread.push(watch(&mut cluster.raw(1), "w/").await);
     }
-    let (_reader_requests, mut reader) = watch(&mut cluster.raw(1)).await;
+    let (_reader_requests, mut reader) = watch(&mut cluster.raw(1), "w/").await;
     let value = "v".repeat(VALUE_BYTES);
     let mut read = 0;
     for index in 0..WRITES {
@@ -163,10 +163,10 @@ async fn watches_that_nobody_reads() {
 
 type Watching = (tokio::sync::mpsc::Sender<WatchRequest>, tonic::Streaming<WatchResponse>);
 
-/// Opens a watch on the prefix `w/`, and reads its first response.
-async fn watch(node: &mut Raw) -> Watching {
+/// Opens a watch on a prefix, and reads its first response.
+pub async fn watch(node: &mut Raw, prefix: &str) -> Watching {
     let (requests, receiver) = tokio::sync::mpsc::channel(1);
-    let create = WatchCreate { watch_id: 1, key: bytes("w/"), prefix: true, ..Default::default() };
+    let create = WatchCreate { watch_id: 1, key: bytes(prefix), prefix: true, ..Default::default() };
     requests.send(WatchRequest { request: Some(Request::Create(create)) }).await.unwrap();
     let receiver = tokio_stream::wrappers::ReceiverStream::new(receiver);
     let mut responses = node.watch.watch(receiver).await.unwrap().into_inner();
@@ -212,9 +212,7 @@ async fn ten_thousand_connections_opened_and_dropped() {
             let _ = socket.write_all(&PREFACE[..index % (PREFACE.len() + 1)]).await;
         });
     }
-    while let Some(done) = open.join_next().await {
-        done.unwrap();
-    }
+    open.join_all().await;
     poll(&format!("about {before} open files again"), async || open_files(&cluster), |now| *now <= before + 10).await;
     assert_eq!(node.get("k").await.unwrap().as_deref(), Some("v"));
     let mut fresh = cluster.raw(1);

@@ -15,14 +15,13 @@ use ringfence_harness::{
 };
 
 use super::firewall::{Rule, behind_firewalls, problem, readyz_says};
+use crate::common::with_header;
 
 /// The largest `disk_reserve_bytes` that the server accepts.
 const RESERVE_BYTES_MAX: u64 = 1 << 40;
 
 fn needing_a_leader<T>(message: T) -> tonic::Request<T> {
-    let mut request = tonic::Request::new(message);
-    request.metadata_mut().insert("hasleader", "true".parse().unwrap());
-    request
+    with_header("hasleader", "true", message)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -18,6 +18,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
+use crate::http::api::send;
+
 const HOUR_MS: u64 = 3_600_000;
 /// How long a caller waits for a paused member. The member counts twice this time as a pause.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -110,9 +112,7 @@ async fn a_late_write_with_a_request_id_or_a_revision_undoes_nothing() {
 
     let first = raw.put("compared", "").await.unwrap().header.unwrap().revision;
     for (revision, value) in [(first, "old"), (first + 1, "new"), (first, "old")] {
-        let head = format!("Host: {address}\r\nConnection: close\r\nIf-Match: \"{revision}\"\r\nContent-Length: 3");
-        let request = format!("PUT /v1/kv/compared HTTP/1.1\r\n{head}\r\n\r\n{value}");
-        http::exchange(address, request.as_bytes()).await.unwrap();
+        send(address, &format!("PUT /v1/kv/compared\nIf-Match: \"{revision}\""), value).await;
     }
     assert_eq!(raw.get("compared").await.unwrap().unwrap(), "new");
 }

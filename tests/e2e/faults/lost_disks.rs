@@ -3,12 +3,15 @@
 //! operator.
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, cli::Cli, load::Load, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    cli::Cli,
+    load::{Load, TURNS},
+    wait::until,
+};
 
 use super::firewall::readyz_says;
-
-/// The number of times that the lock must be taken and released to show that the cluster works.
-const TURNS: u64 = 10;
+use crate::http::api::send;
 
 /// Kills a member, and starts it again with an empty disk.
 async fn lose_disk(cluster: &TestCluster, id: u64) {
@@ -39,10 +42,9 @@ async fn the_lone_founder_of_a_grown_cluster_founds_no_second_one() {
     cluster.raw(1).put("k", "acknowledged").await.unwrap();
     for _ in 0..2 {
         let id = cluster.make_joining().unwrap();
-        let (node, number) = (cluster.node(id), id.to_string());
-        node.spawn().unwrap();
-        cli.text(&["cluster", "add", &number, "--client", node.client_address(), "--peer", node.peer_address()]).await;
-        cli.until_succeeds(&["cluster", "promote", &number]).await;
+        cluster.node(id).spawn().unwrap();
+        cli.add_learner(cluster.node(id)).await;
+        cli.until_succeeds(&["cluster", "promote", &id.to_string()]).await;
     }
     // Pause the other members, to imitate the time before they notice that their leader is gone.
     for id in [2, 3] {
@@ -114,13 +116,10 @@ async fn a_cluster_is_founded_when_all_founders_have_run() {
         let message = refused["message"].as_str().unwrap();
         assert!(message.contains("member 3 ") && !message.contains("no majority"), "{refused}");
     }
-    let renewal =
-        crate::http::api::send(cluster.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
+    let renewal = send(cluster.node(1).client_address(), "POST /v3/lease/keepalive", r#"{"ID":1}"#).await;
     assert!(renewal.body.contains("member 3 "), "{renewal:?}");
     for call in ["cluster/member/list", "auth/status", "auth/authenticate", "auth/role/add"] {
-        let answer =
-            crate::http::api::send(cluster.node(1).client_address(), &format!("POST /v3/{call}"), r#"{"name":"a"}"#)
-                .await;
+        let answer = send(cluster.node(1).client_address(), &format!("POST /v3/{call}"), r#"{"name":"a"}"#).await;
         assert!(answer.code == 503 && answer.body.contains("member 3 "), "{call}: {answer:?}");
     }
     cluster.node(3).spawn().unwrap();

@@ -14,15 +14,8 @@ use ringfence_patterns::View;
 async fn save_volume(cluster: &TestCluster) {
     let node = cluster.node(1);
     node.kill().await.unwrap();
-    assert!(
-        Command::new("cp")
-            .arg("-a")
-            .arg(node.data())
-            .arg(cluster.directory().join("saved"))
-            .status()
-            .unwrap()
-            .success()
-    );
+    let copied = Command::new("cp").arg("-a").arg(node.data()).arg(cluster.directory().join("saved")).status();
+    assert!(copied.unwrap().success());
     cluster.revive(1).await;
 }
 

@@ -6,13 +6,13 @@
 //! - the watch saw every event once and in order.
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, load::Load, raw::Raw, wait::until};
+use ringfence_harness::{
+    TestCluster,
+    load::{CLIENTS, Load, TURNS},
+    raw::Raw,
+    wait::until,
+};
 use ringfence_proto::v1::SessionDescribeRequest;
-
-/// The number of clients that compete for the lock.
-const CLIENTS: u32 = 4;
-/// The number of times that the lock must be taken and released to show that the cluster works.
-const TURNS: u64 = 10;
 
 async fn working() -> (TestCluster, Load) {
     let cluster = TestCluster::start(3).await;

@@ -11,6 +11,8 @@ use ringfence_cluster::{
 use ringfence_harness::{TestCluster, cli::Cli, raw::refusal, wait::until};
 use serde_json::Value;
 
+use crate::common::add_learner_request;
+
 /// Starts a node with a separate data directory, after `change` has edited its settings.
 fn spawn(cluster: &TestCluster, id: u64, disk: &str, change: impl FnOnce(&mut NodeSettings)) {
     let node = cluster.node(id);
@@ -44,10 +46,9 @@ async fn the_status_says_why_a_member_is_not_reached() {
     let mut cluster = TestCluster::start(1).await;
     let cli = Cli::plain(&cluster.endpoints().join(","));
     let id = cluster.make_joining().unwrap();
-    let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
-    cli.text(&["cluster", "add", &id.to_string(), "--client", &client, "--peer", &peer]).await;
+    cli.add_learner(cluster.node(id)).await;
     cli.text(&["cluster", "add", "9", "--client", "nowhere.invalid:1", "--peer", "nowhere.invalid:2"]).await;
-    reported(&cli, id, &format!("{peer}: nobody listens there")).await;
+    reported(&cli, id, &format!("{}: nobody listens there", cluster.node(id).peer_address())).await;
     reported(&cli, 9, "nowhere.invalid:2: the name can't be resolved").await;
 
     spawn(&cluster, id, "swapped", |settings| {
@@ -78,8 +79,7 @@ async fn a_member_without_tls_among_members_with_tls_is_reported() {
     let mut cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
     let cli = Cli::of(&cluster);
     let id = cluster.make_joining().unwrap();
-    let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
-    cli.text(&["cluster", "add", &id.to_string(), "--client", &client, "--peer", &peer]).await;
+    cli.add_learner(cluster.node(id)).await;
     spawn(&cluster, id, "plain", |settings| settings.other.retain(|key, _| !key.starts_with("peer_tls")));
     reported(&cli, id, "does not speak TLS").await;
 }
@@ -114,11 +114,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
         assert!(!refused.status.success() && reported.contains(why), "{client} {peer}: {reported}");
     }
     // The addresses are right, but the node there has another id.
-    let stranger = ringfence_proto::v1::ClusterAddLearnerRequest {
-        node_id: 8,
-        client_address: own.0.clone(),
-        peer_address: own.1.clone(),
-    };
+    let stranger = ringfence_proto::v1::ClusterAddLearnerRequest { node_id: 8, ..add_learner_request(&cluster, new) };
     let refused = cluster.raw(1).cluster.add_learner(stranger).await;
     assert!(refused.as_ref().is_err_and(|status| status.message().contains("this is node 2")), "{refused:?}");
     assert_eq!(refusal(refused).1, "INVALID_ADDRESS");

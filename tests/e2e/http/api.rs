@@ -12,7 +12,7 @@ use tokio::{
     net::TcpStream,
 };
 
-async fn one_member() -> (TestCluster, String) {
+pub async fn one_member() -> (TestCluster, String) {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("http_names", "ops.example.org")).await;
     cluster.leader().await;
     let address = cluster.node(1).client_address().to_owned();

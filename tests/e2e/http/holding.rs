@@ -1,15 +1,9 @@
 //! Lock sets, hold limits and hand-overs over HTTP.
 
-use ringfence_harness::{TestCluster, wait::within};
+use ringfence_harness::wait::within;
 
-use super::api::{line, open, send};
+use super::api::{line, one_member, open, send};
 use crate::native::lock_sets::{TTL, queue_has};
-
-async fn one_member() -> (TestCluster, String) {
-    let cluster = TestCluster::start(1).await;
-    let address = cluster.node(cluster.leader().await).client_address().to_owned();
-    (cluster, address)
-}
 
 #[tokio::test]
 async fn a_set_waits_for_all_its_locks_and_lists_their_tokens() {

@@ -11,12 +11,10 @@ use ringfence_harness::{
     raw::bytes,
     wait::{until, within},
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::AsyncReadExt;
 
 use super::lock_sets::queue_has;
+use crate::http::api::open;
 
 /// A TTL so long that no renewal enters the log during the test.
 const TTL: Duration = Duration::from_secs(3600);
@@ -52,15 +50,12 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     let (client, address) = (cluster.client().await, cluster.node(1).client_address().to_string());
 
     let etcd = async |name: &str| {
-        let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
-        LockClient::new(channel).lock(LockRequest { name: bytes(name), lease: 0 }).await.unwrap()
+        LockClient::new(cluster.raw(1).channel).lock(LockRequest { name: bytes(name), lease: 0 }).await.unwrap()
     };
     assert_eq!(cost(&cluster, "etcd", etcd).await, 1);
 
     let curl = async |name: &str| {
-        let (mut stream, mut status) = (TcpStream::connect(&address).await.unwrap(), [0; 12]);
-        let request = format!("POST /v1/locks/{name}/hold?ttl=1h HTTP/1.1\r\nHost: {address}\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.unwrap();
+        let (mut stream, mut status) = (open(&address, &format!("POST /v1/locks/{name}/hold?ttl=1h")).await, [0; 12]);
         stream.read_exact(&mut status).await.unwrap();
         assert_eq!(&status, b"HTTP/1.1 200");
         stream

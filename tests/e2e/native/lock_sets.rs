@@ -15,6 +15,8 @@ use ringfence_harness::{
 use ringfence_proto::v1::{LockAcquireAllRequest, LockSetMember};
 use tonic::Code;
 
+use crate::common::with_header;
+
 /// A TTL so long that no lease expires, even on a busy machine.
 pub const TTL: Duration = Duration::from_secs(3600);
 
@@ -124,9 +126,8 @@ async fn the_trail_has_each_claim_of_a_traced_set_and_a_set_needs_a_numbered_att
     let set = LockAcquireAllRequest { session_id: node.open(3_600_000).await.unwrap(), locks, ..Default::default() };
     assert_eq!(refusal(node.lock.acquire_all(set.clone()).await), (Code::InvalidArgument, "INVALID_ARGUMENT".into()));
 
-    let mut traced = tonic::Request::new(LockAcquireAllRequest { attempt: 1, ..set });
     let trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
-    traced.metadata_mut().insert("traceparent", trace.parse().unwrap());
+    let traced = with_header("traceparent", trace, LockAcquireAllRequest { attempt: 1, ..set });
     let claims = node.lock.acquire_all(traced).await.unwrap().into_inner().claims;
     let tokens = Vec::from_iter(claims.iter().map(|claim| claim.token));
     for event in ["lock.asked", "lock.taken"] {

@@ -87,11 +87,9 @@ async fn locks_are_shared_and_counted() {
         sessions.push(node.open(60_000).await.unwrap());
     }
     let ask = |name: &str, session_id: u64, mode: LockMode, permits: u32| LockTryAcquireRequest {
-        name: bytes(name),
-        session_id,
         mode: mode.into(),
         permits,
-        ..Default::default()
+        ..try_acquire(name, session_id)
     };
     node.lock.try_acquire(ask("s", sessions[0], LockMode::Shared, 0)).await.unwrap();
     node.lock.try_acquire(ask("s", sessions[1], LockMode::Shared, 0)).await.unwrap();

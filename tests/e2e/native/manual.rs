@@ -3,12 +3,8 @@
 use std::{fs, os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
 use ringfence_client::{Client, Op, Result, Txn};
-use ringfence_harness::{TestCluster, binaries, raw::text, wait::within};
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::Command,
-    sync::mpsc,
-};
+use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, wait::within};
+use tokio::{process::Command, sync::mpsc};
 
 use super::lock_sets::{TTL, queue_has};
 
@@ -115,7 +111,7 @@ async fn the_shell_examples_run() {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let first_line = if example.contains("/hold?") {
             let mut curl = command.spawn().unwrap();
-            let mut lines = BufReader::new(curl.stdout.take().unwrap()).lines();
+            let mut lines = printed(&mut curl);
             within(example, lines.next_line()).await.unwrap().unwrap()
         } else {
             let output = within(example, command.output()).await.unwrap();

@@ -29,6 +29,14 @@ impl Stream {
         Self { requests, responses }
     }
 
+    /// Opens a stream with one watch, and waits until that is created.
+    async fn with(node: &mut Raw, create: WatchCreate) -> Self {
+        let (mut stream, watch_id) = (Self::open(node).await, create.watch_id);
+        stream.send(Request::Create(create)).await;
+        stream.created(watch_id).await;
+        stream
+    }
+
     async fn send(&self, request: Request) {
         self.requests.send(WatchRequest { request: Some(request) }).await.unwrap();
     }
@@ -117,9 +125,7 @@ async fn from_now_and_from_the_past() {
     assert_eq!(all, [change(2, "w/a", "1"), change(4, "w/b", "3"), change(5, "w/c", "4"), (6, "w/a".into(), None)]);
 
     // A watch may start at a future revision. It gets no events until that revision is reached.
-    let mut later = Stream::open(&mut node).await;
-    later.create(7, "w/", 9).await;
-    later.created(7).await;
+    let mut later = Stream::with(&mut node, watch(7, "w/", 9)).await;
     for value in ["6", "7", "8"] {
         node.put("w/d", value).await.unwrap();
     }
@@ -130,9 +136,7 @@ async fn from_now_and_from_the_past() {
 async fn a_revision_is_never_split() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
-    let mut stream = Stream::open(&mut node).await;
-    stream.create(1, "w/", 0).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     let op = |index: usize| TxnOp { op: Some(txn_op::Op::Put(put(&format!("w/{index:03}"), "x"))) };
     let then = (0..100).map(op).collect();
     node.kv.txn(TxnRequest { then, ..Default::default() }).await.unwrap();
@@ -149,9 +153,7 @@ async fn a_snapshot_and_what_follows_it() {
         node.put(key, value).await.unwrap();
     }
     node.kv.compact(CompactRequest { revision: 5 }).await.unwrap();
-    let mut stream = Stream::open(&mut node).await;
-    stream.send(Request::Create(WatchCreate { snapshot: true, ..watch(1, "w/", 0) })).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, WatchCreate { snapshot: true, ..watch(1, "w/", 0) }).await;
     let mut kvs = Vec::new();
     let revision = loop {
         let (_, Response::Snapshot(part)) = stream.next().await else { panic!("no snapshot") };
@@ -170,18 +172,14 @@ async fn a_snapshot_and_what_follows_it() {
 async fn filters_and_previous_versions() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
-    let mut stream = Stream::open(&mut node).await;
-    stream.send(Request::Create(WatchCreate { no_put: true, prev_kv: true, ..watch(1, "w/", 0) })).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, WatchCreate { no_put: true, prev_kv: true, ..watch(1, "w/", 0) }).await;
     node.put("w/a", "1").await.unwrap();
     delete(&mut node, "w/a").await;
     let (1, Response::Events(batch)) = stream.next().await else { panic!("no events") };
     assert_eq!(reported(&batch.events[0]), (3, "w/a".into(), None));
     assert_eq!(text(&batch.events[0].prev_kv.as_ref().unwrap().value), "1");
 
-    let mut puts = Stream::open(&mut node).await;
-    puts.send(Request::Create(WatchCreate { no_delete: true, ..watch(2, "w/", 1) })).await;
-    puts.created(2).await;
+    let mut puts = Stream::with(&mut node, WatchCreate { no_delete: true, ..watch(2, "w/", 1) }).await;
     node.put("w/a", "3").await.unwrap();
     assert_eq!(puts.events(2, 2).await, [change(2, "w/a", "1"), change(4, "w/a", "3")]);
 }
@@ -190,9 +188,7 @@ async fn filters_and_previous_versions() {
 async fn progress_and_cancelling() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
-    let mut stream = Stream::open(&mut node).await;
-    stream.create(1, "w/", 0).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     node.put("elsewhere", "x").await.unwrap();
     stream.send(Request::Progress(WatchProgressRequest {})).await;
     let (1, Response::Progress(progress)) = stream.any().await else { panic!("no progress") };
@@ -242,9 +238,7 @@ async fn a_watch_reports_why_it_cannot_run() {
         WatchCreate { progress_interval_ms: 1, ..watch(5, "w/", 0) },
     ];
     for create in invalid {
-        let mut stream = Stream::open(&mut node).await;
-        stream.create(2, "other/", 0).await;
-        stream.created(2).await;
+        let mut stream = Stream::with(&mut node, watch(2, "other/", 0)).await;
         let id = create.watch_id;
         stream.send(Request::Create(create)).await;
         let canceled = stream.canceled(id).await;
@@ -263,10 +257,7 @@ async fn every_member_sends_the_same_events() {
     let mut expected = Vec::new();
     let mut streams = Vec::new();
     for id in cluster.ids() {
-        let mut stream = Stream::open(&mut cluster.raw(id)).await;
-        stream.create(1, "w/", 1).await;
-        stream.created(1).await;
-        streams.push(stream);
+        streams.push(Stream::with(&mut cluster.raw(id), watch(1, "w/", 1)).await);
     }
     for (index, id) in cluster.ids().into_iter().cycle().take(9).enumerate() {
         let value = index.to_string();
@@ -297,13 +288,9 @@ async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let in_parts = WatchCreate { fragment: true, prev_kv: true, ..watch(1, "w/", 0) };
-    let mut live = Stream::open(&mut node).await;
-    live.send(Request::Create(WatchCreate { no_put: true, ..in_parts.clone() })).await;
-    live.created(1).await;
+    let mut live = Stream::with(&mut node, WatchCreate { no_put: true, ..in_parts.clone() }).await;
     let revision = delete_long_keys(&mut node).await;
-    let mut later = Stream::open(&mut node).await;
-    later.send(Request::Create(WatchCreate { start_revision: revision, ..in_parts })).await;
-    later.created(1).await;
+    let mut later = Stream::with(&mut node, WatchCreate { start_revision: revision, ..in_parts }).await;
     node.put("w/a", "after").await.unwrap();
     let mut reported = Vec::new();
     for stream in [&mut live, &mut later] {
@@ -331,12 +318,8 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
     let deletions = WatchCreate { no_put: true, ..watch(1, "w/", 0) };
-    let mut plain = Stream::open(&mut node).await;
-    plain.send(Request::Create(deletions.clone())).await;
-    plain.created(1).await;
-    let mut with_snapshot = Stream::open(&mut node).await;
-    with_snapshot.send(Request::Create(WatchCreate { snapshot: true, ..deletions })).await;
-    with_snapshot.created(1).await;
+    let mut plain = Stream::with(&mut node, deletions.clone()).await;
+    let mut with_snapshot = Stream::with(&mut node, WatchCreate { snapshot: true, ..deletions }).await;
     let empty =
         |response: Response| matches!(response, Response::Snapshot(part) if part.complete && part.kvs.is_empty());
     assert!(empty(with_snapshot.next().await.1));
@@ -361,9 +344,7 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
 async fn previous_versions_are_dropped_before_events_are() {
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
-    let mut stream = Stream::open(&mut node).await;
-    stream.send(Request::Create(WatchCreate { prev_kv: true, ..watch(1, "w/", 3) })).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, WatchCreate { prev_kv: true, ..watch(1, "w/", 3) }).await;
     let large = "x".repeat(1 << 20);
     for _ in 0..2 {
         let then = ["w/a", "w/b"].map(|key| then_put(put(key, &large))).into();
@@ -399,9 +380,7 @@ async fn many_calls_that_time_out_together_do_not_break_a_watch() {
     const CALLS: usize = 500;
     let cluster = TestCluster::start(1).await;
     let mut node = cluster.raw(1);
-    let mut stream = Stream::open(&mut node).await;
-    stream.create(1, "w/", 0).await;
-    stream.created(1).await;
+    let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     cluster.node(1).pause().await.unwrap();
     let call = |mut node: Raw| async move { node.get("w/a").await };
     let calls = join_all((0..CALLS).map(|_| call(node.clone())));

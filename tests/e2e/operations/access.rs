@@ -12,6 +12,11 @@ use ringfence_harness::{
     wait::{poll, until, within},
 };
 
+use crate::{
+    common::{files, with_header, write_file},
+    http::api::send,
+};
+
 /// Returns a CLI with its own home directory, where the CLI keeps its tokens.
 fn person(cluster: &TestCluster, home: &Path, name: &str) -> Cli {
     let home = home.join(name);
@@ -19,28 +24,11 @@ fn person(cluster: &TestCluster, home: &Path, name: &str) -> Cli {
     Cli::of(cluster).at_home(&home)
 }
 
-/// Appends the contents of all files below `directory` to `bytes`.
-fn gather(directory: &Path, bytes: &mut Vec<u8>) {
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            gather(&path, bytes);
-        } else {
-            // A file may have been deleted since the listing.
-            bytes.extend(std::fs::read(&path).unwrap_or_default());
-        }
-    }
-}
-
 #[tokio::test]
 async fn roles_are_switched_on_enforced_and_switched_off_with_the_machine_token() {
     let cluster = TestCluster::start(3).await;
     let place = tempfile::tempdir().unwrap();
-    let password = |name: &str, text: &str| {
-        let file = place.path().join(name);
-        std::fs::write(&file, format!("{text}\n")).unwrap();
-        file.display().to_string()
-    };
+    let password = |name: &str, text: &str| write_file(place.path(), name, &format!("{text}\n"));
     let (of_alice, of_bob) = (password("alice.txt", "wonderland"), password("bob.txt", "builder"));
     let [alice, bob, nobody] = ["alice", "bob", "nobody"].map(|name| person(&cluster, place.path(), name));
 
@@ -94,7 +82,8 @@ async fn roles_are_switched_on_enforced_and_switched_off_with_the_machine_token(
     let mut written = Vec::new();
     for node in cluster.nodes() {
         written.extend(node.log_tail(10_000).into_bytes());
-        gather(node.data(), &mut written);
+        // A file may have been deleted since the listing.
+        written.extend(files(node.data()).iter().flat_map(|file| std::fs::read(file).unwrap_or_default()));
     }
     let is_written = |text: &str| written.windows(text.len()).any(|part| part == text.as_bytes());
     assert!(is_written("argon2id"), "the log is read");
@@ -168,11 +157,9 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
     // turned on.
     for id in cluster.ids() {
         let address = cluster.node(id).client_address();
-        let head =
-            format!("Host: {address}\r\nConnection: close\r\nContent-Length: 0\r\nAuthorization: Bearer {of_bob}");
+        let request = format!("PUT /v1/kv/app/3\nContent-Length: 0\nAuthorization: Bearer {of_bob}");
         until("a refusal", async || {
-            let put = format!("PUT /v1/kv/app/3 HTTP/1.1\r\n{head}\r\n\r\n");
-            let answer = http::exchange(address, put.as_bytes()).await.unwrap();
+            let answer = send(address, &request, "").await;
             if answer.code != 507 {
                 alice.kv().delete("app/3").await.unwrap();
                 return Err(answer);
@@ -184,8 +171,7 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
             Ok(())
         })
         .await;
-        let mut put = tonic::Request::new(etcdserverpb::PutRequest { key: "app/3".into(), ..Default::default() });
-        put.metadata_mut().insert("token", of_bob.parse().unwrap());
+        let put = with_header("token", &of_bob, etcdserverpb::PutRequest { key: "app/3".into(), ..Default::default() });
         let refused = kv_client::KvClient::new(cluster.raw(id).channel).put(put).await.unwrap_err();
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
         assert!(refused.message().starts_with("etcdserver: mvcc: database space exceeded: bob may"), "{refused:?}");
@@ -205,8 +191,7 @@ async fn at_the_key_limit_each_api_refuses_new_keys_and_accepts_other_writes() {
 async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
     let (former, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
     let place = tempfile::tempdir().unwrap();
-    let password = place.path().join("password").display().to_string();
-    std::fs::write(&password, "wonderland").unwrap();
+    let password = write_file(place.path(), "password", "wonderland");
     let switch_on = ["access", "on", "--admin", "alice", "--password-file", &password];
     person(&former, place.path(), "alice").text(&switch_on).await;
     // Move the saved token to the file for the new cluster's address, as if the new cluster had
@@ -228,12 +213,7 @@ async fn a_token_of_a_former_cluster_locks_nobody_out_of_a_new_one() {
 async fn users_change_their_own_passwords_by_giving_the_current_one() {
     let cluster = TestCluster::start(1).await;
     let place = tempfile::tempdir().unwrap();
-    let password = |name: &str| {
-        let file = place.path().join(name);
-        std::fs::write(&file, name).unwrap();
-        file.display().to_string()
-    };
-    let [of_alice, of_bob, new] = ["wonderland", "builder", "cement"].map(password);
+    let [of_alice, of_bob, new] = ["wonderland", "builder", "cement"].map(|name| write_file(place.path(), name, name));
     let [alice, bob] = ["alice", "bob"].map(|name| person(&cluster, place.path(), name));
     alice.text(&["role", "put", "app", "--write", "app/*"]).await;
     alice.text(&["user", "add", "bob", "--role", "app", "--password-file", &of_bob]).await;

@@ -4,12 +4,12 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Output,
 };
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
-    TestCluster, binaries,
+    TestCluster,
+    binaries::ringfenced,
     cli::Cli,
     load::Load,
     raw::{Raw, acquire, describe, put, text},
@@ -20,24 +20,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio_stream::StreamExt;
 
+use crate::common::{add_learner_request, path};
+
 const TTL_MS: u64 = 60_000;
 /// By default, a restore raises the revision by at least this much.
 const JUMP: u64 = 1_000_000_000;
-
-/// Runs `ringfenced` until it exits, without this process's `RINGFENCE*` variables.
-async fn ringfenced(arguments: &[&str]) -> Output {
-    let mut command = tokio::process::Command::new(binaries::server());
-    for (name, _) in std::env::vars_os() {
-        if name.to_string_lossy().starts_with("RINGFENCE") {
-            command.env_remove(name);
-        }
-    }
-    within("the program to end", command.args(arguments).kill_on_drop(true).output()).await.unwrap()
-}
-
-fn path(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
 
 /// Returns a temporary directory and the path for a backup in it.
 fn place() -> (TempDir, PathBuf) {
@@ -135,9 +122,7 @@ async fn grow_to_three(cluster: &mut TestCluster) {
     for _ in 0..2 {
         let id = cluster.make_joining().unwrap();
         cluster.node(id).spawn().unwrap();
-        let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
-        let learner = ClusterAddLearnerRequest { node_id: id, client_address: client, peer_address: peer };
-        cluster.raw(1).cluster.add_learner(learner).await.unwrap();
+        cluster.raw(1).cluster.add_learner(add_learner_request(cluster, id)).await.unwrap();
         until("the new one to be promoted", async || {
             cluster.raw(1).cluster.promote(ClusterPromoteRequest { node_id: id, force: false }).await.map(drop)
         })

@@ -8,39 +8,22 @@ use std::{
 };
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{
-    TestCluster, binaries,
-    raw::text,
-    wait::{until, within},
-};
+use ringfence_harness::{TestCluster, binaries, raw::text, wait::until};
+
+use crate::common::files;
 
 /// A value that is easy to find in the database's file, so that a test can damage its log entry.
 const MARK: &str = "a-value-that-is-easy-to-find-in-a-file-0123456789";
 
 /// Runs `ringfenced check`, and returns its exit code and output.
 async fn check(directory: &Path) -> (Option<i32>, String) {
-    let mut command = tokio::process::Command::new(binaries::server());
-    let output = command.arg("check").arg(directory).kill_on_drop(true).output();
-    let output = within("the check to end", output).await.unwrap();
+    let output = binaries::ringfenced(&["check", directory.to_str().unwrap()]).await;
     (output.status.code(), text(&output.stdout) + &text(&output.stderr))
 }
 
 /// Reads all files below `directory` into a map from path to contents.
-fn contents(directory: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            contents(&path, into);
-        } else {
-            into.insert(path.clone(), fs::read(&path).unwrap());
-        }
-    }
-}
-
 fn all(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut files = BTreeMap::new();
-    contents(directory, &mut files);
-    files
+    files(directory).into_iter().map(|file| (file.clone(), fs::read(file).unwrap())).collect()
 }
 
 /// Returns a stopped cluster of one node that has a log and a snapshot.

@@ -9,18 +9,15 @@ use std::{
 };
 
 use ringfence_cluster::Cluster;
-use ringfence_harness::{TestCluster, binaries, raw::text, skip, wait::within};
+use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, skip, wait::within};
 use ringfence_raft::disk::directory::{give_all_to_owner, make};
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::Command,
-};
+use tokio::process::Command;
+
+use crate::common::BACKUP;
 
 /// The user id that the service runs as.
 const SERVICE: u32 = 7601;
 const NEEDS_ROOT: &str = "only root can change a file's owner";
-
-const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
 
 fn new_cluster() -> TestCluster {
     TestCluster::prepare(Cluster::builder().name("restored").nodes(1))
@@ -125,7 +122,7 @@ async fn data_restored_by_root_belongs_to_the_owner_of_the_directory() {
     command.uid(SERVICE).gid(SERVICE);
     command.arg("--config").arg(cluster.node(1).config()).current_dir("/");
     let mut server = command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-    let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
+    let mut lines = printed(&mut server);
     let ready = within("the server to be ready", lines.next_line()).await.unwrap();
     assert!(ready.is_some_and(|line| line.contains("is ready")));
     assert_eq!(cluster.raw(1).get("config/colour").await.unwrap().as_deref(), Some("green"));

@@ -19,6 +19,8 @@ use ringfence_harness::{
 use ringfence_proto::v1::{self, access_client::AccessClient};
 use tonic::{Code, Request, Status, transport::Channel};
 
+use crate::common::with_header;
+
 /// The password of every user in these tests.
 pub const PASSWORD: &str = "secret";
 const LEASE: i64 = 0x77;
@@ -43,12 +45,13 @@ async fn login(channel: &Channel, name: &str) -> Result<String, Status> {
     Ok(AuthClient::new(channel.clone()).authenticate(request).await?.into_inner().token)
 }
 
-fn by<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    if !token.is_empty() {
-        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+/// Sends the token with the message, unless the token is empty.
+pub fn by<T>(token: &str, message: T) -> Request<T> {
+    if token.is_empty() {
+        Request::new(message)
+    } else {
+        with_header("authorization", &format!("Bearer {token}"), message)
     }
-    request
 }
 
 /// Renews the lease and returns its TTL.

@@ -21,5 +21,5 @@ mod stop;
 mod tls;
 mod tls_renewed;
 mod token_links;
-mod traces;
+pub mod traces;
 mod versions;

@@ -7,7 +7,7 @@ use std::{
 
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
-    TestCluster, binaries,
+    TestCluster,
     cli::Cli,
     raw::text,
     zookeeper::{Zk, get},
@@ -43,10 +43,7 @@ async fn started_on_directory(commit: &str) -> TestCluster {
 
 async fn restored(commit: &str) -> TestCluster {
     let cluster = one_node("restored");
-    let backup = stored(commit, "cluster.backup");
-    let arguments = ["restore", backup.to_str().unwrap(), "--config", cluster.node(1).config().to_str().unwrap()];
-    let (code, said) = binaries::run_server(&arguments).await;
-    assert_eq!(code, Some(0), "{}", text(said.as_bytes()));
+    cluster.restore(1, stored(commit, "cluster.backup")).await;
     cluster.revive(1).await;
     cluster
 }

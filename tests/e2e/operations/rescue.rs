@@ -1,12 +1,10 @@
 //! Rescuing a cluster with a restore. The data of the only surviving member become a new cluster,
 //! the other members join that cluster by themselves, and no restore repeats a token.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use ringfence_cluster::Cluster;
-use ringfence_etcd::proto::etcdserverpb::{
-    PutRequest, SnapshotRequest, kv_client::KvClient, maintenance_client::MaintenanceClient,
-};
+use ringfence_etcd::proto::etcdserverpb::{PutRequest, kv_client::KvClient};
 use ringfence_harness::{
     TestCluster, binaries,
     cli::Cli,
@@ -14,14 +12,10 @@ use ringfence_harness::{
     wait::until,
     zookeeper::{Zk, create},
 };
-use ringfence_proto::v1::{ClusterAddLearnerRequest, ClusterMembersRequest, ClusterTransferLeaderRequest};
+use ringfence_proto::v1::{ClusterMembersRequest, ClusterTransferLeaderRequest};
 use ringfence_zookeeper_wire::flags::PERSISTENT;
 
-const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
-
-fn path(path: &Path) -> &str {
-    path.to_str().unwrap()
-}
+use crate::common::{BACKUP, add_learner_request, path, save_as_etcdctl};
 
 async fn restore(cluster: &TestCluster, source: &str, more: &[&str]) -> (Option<i32>, String) {
     binaries::run_server(&[&["restore", source, "--config", path(cluster.node(1).config())], more].concat()).await
@@ -34,16 +28,6 @@ async fn restored(source: &str, more: &[&str]) -> TestCluster {
     assert_eq!(code, Some(0), "{said}");
     cluster.revive(1).await;
     cluster
-}
-
-pub(super) async fn save_as_etcdctl(cluster: &TestCluster, file: &Path) {
-    let mut maintenance = MaintenanceClient::connect(cluster.endpoints().remove(0)).await.unwrap();
-    let mut parts = maintenance.snapshot(SnapshotRequest {}).await.unwrap().into_inner();
-    let mut bytes = Vec::new();
-    while let Some(part) = parts.message().await.unwrap() {
-        bytes.extend(part.blob);
-    }
-    fs::write(file, bytes).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,18 +156,14 @@ async fn listed_members_become_voters_by_themselves_and_added_ones_do_not() {
     let mut cluster = TestCluster::prepare(TestCluster::steady(3).name("restored"));
     // An empty member doesn't create a cluster of its own, even if it starts before the restore.
     cluster.node(2).spawn().unwrap();
-    let (code, said) = restore(&cluster, BACKUP, &[]).await;
-    assert_eq!(code, Some(0), "{said}");
+    cluster.restore(1, BACKUP).await;
     cluster.revive(1).await;
     voters_are(&cluster, 1, &[1, 2]).await;
     until("a write without member 3", async || cluster.raw(1).put("k", "v").await).await;
 
     let added = cluster.make_joining().unwrap();
-    let node = cluster.node(added);
-    node.spawn().unwrap();
-    let (client_address, peer_address) = (node.client_address().to_owned(), node.peer_address().to_owned());
-    let learner = ClusterAddLearnerRequest { node_id: added, client_address, peer_address };
-    cluster.raw(1).cluster.add_learner(learner).await.unwrap();
+    cluster.node(added).spawn().unwrap();
+    cluster.raw(1).cluster.add_learner(add_learner_request(&cluster, added)).await.unwrap();
     until("the added member to catch up", async || cluster.raw(added).get("k").await).await;
     // A new leader also knows which members to promote.
     until("member 2 to lead", async || {

@@ -7,7 +7,7 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
     cli::Cli,
-    load::Load,
+    load::{CLIENTS, Load, TURNS},
     raw::refusal,
     refused::{invalid, refused},
     wait::{poll, until},
@@ -16,16 +16,7 @@ use ringfence_proto::v1::*;
 use serde_json::Value;
 use tonic::Code;
 
-/// The number of clients that compete for the lock.
-const CLIENTS: u32 = 4;
-/// The number of times that the lock must be taken and released to show that the cluster works.
-const TURNS: u64 = 10;
-
-fn learner(cluster: &TestCluster, id: u64) -> ClusterAddLearnerRequest {
-    let node = cluster.node(id);
-    let (client_address, peer_address) = (node.client_address().to_owned(), node.peer_address().to_owned());
-    ClusterAddLearnerRequest { node_id: id, client_address, peer_address }
-}
+use crate::common::add_learner_request;
 
 /// Returns each member's id, and whether it is a voter.
 fn voters(response: &ClusterMembersResponse) -> Vec<(u64, bool)> {
@@ -49,7 +40,7 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     // Send the request to a follower, which must forward it.
     let follower = cluster.follower().await;
     let mut asked = cluster.raw(follower);
-    let added = asked.cluster.add_learner(learner(&cluster, new)).await.unwrap().into_inner();
+    let added = asked.cluster.add_learner(add_learner_request(&cluster, new)).await.unwrap().into_inner();
     assert_eq!(voters(&added), [(1, true), (2, true), (3, true), (new, false)]);
     caught_up(&cluster, new, follower).await;
     until("the new one to be promoted", async || {
@@ -141,8 +132,7 @@ async fn learn(cluster: &mut TestCluster, cli: &Cli) -> u64 {
     let with = cluster.leader().await;
     let id = cluster.make_joining().unwrap();
     cluster.node(id).spawn().unwrap();
-    let (client, peer) = (cluster.node(id).client_address().to_owned(), cluster.node(id).peer_address().to_owned());
-    cli.text(&["cluster", "add", &id.to_string(), "--client", &client, "--peer", &peer]).await;
+    cli.add_learner(cluster.node(id)).await;
     caught_up(cluster, id, with).await;
     id
 }
@@ -267,7 +257,7 @@ async fn changes_that_are_refused() {
     // since a quorum could then need its vote.
     node.cluster.promote(promote(2)).await.unwrap();
     let new = cluster.make_joining().unwrap();
-    node.cluster.add_learner(learner(&cluster, new)).await.unwrap();
+    node.cluster.add_learner(add_learner_request(&cluster, new)).await.unwrap();
     let unseen = node.cluster.promote(ClusterPromoteRequest { node_id: new, force: false }).await;
     refused("a learner that never answered", unseen, Code::FailedPrecondition, "LEARNER_LAGS");
     let heir = node.cluster.transfer_leader(ClusterTransferLeaderRequest { node_id: new }).await;
@@ -310,7 +300,7 @@ async fn a_node_that_waits_to_be_added_is_promoted_at_once() {
     cluster.node(new).spawn().unwrap();
     until("the node to answer", async || cluster.raw(new).status().await).await;
     let mut node = cluster.raw(1);
-    node.cluster.add_learner(learner(&cluster, new)).await.unwrap();
+    node.cluster.add_learner(add_learner_request(&cluster, new)).await.unwrap();
     let promoted = node.cluster.promote(ClusterPromoteRequest { node_id: new, force: false }).await.unwrap();
     assert_eq!(voters(promoted.get_ref()), [(1, true), (new, true)]);
 }

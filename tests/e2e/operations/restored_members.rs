@@ -2,18 +2,16 @@
 
 use ringfence_harness::{TestCluster, binaries, wait::until};
 
-use super::rescue::{save_as_etcdctl, voters_are};
+use super::rescue::voters_are;
+use crate::common::{BACKUP, save_as_etcdctl};
 
-const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
 const OTHER_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/72fe5b4/cluster.backup");
 
 /// Restores one file on each member, and starts none.
 async fn restored(files: [&str; 3]) -> TestCluster {
     let cluster = TestCluster::prepare(TestCluster::steady(3).name("restored"));
     for (id, file) in (1..).zip(files) {
-        let config = cluster.node(id).config().to_str().unwrap();
-        let (code, said) = binaries::run_server(&["restore", file, "--config", config]).await;
-        assert_eq!(code, Some(0), "{said}");
+        cluster.restore(id, file).await;
     }
     cluster
 }

@@ -1,12 +1,10 @@
 //! All nodes are restarted, one after another, while clients work: see `scripts/cluster roll`.
 
 use ringfence_cluster::{ClusterError, roll::roll};
-use ringfence_harness::{TestCluster, load::Load};
-
-/// The number of clients that compete for the lock.
-const CLIENTS: u32 = 4;
-/// The number of times that the lock must be taken and released to show that the cluster works.
-const TURNS: u64 = 10;
+use ringfence_harness::{
+    TestCluster,
+    load::{CLIENTS, Load, TURNS},
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_is_restarted_once_and_the_leader_last() {

@@ -11,6 +11,8 @@ use std::{
 use ringfence_cluster::settings::{HTTP_LISTEN, NodeSettings};
 use ringfence_harness::{TestCluster, binaries, wait::until};
 
+use crate::common::files;
+
 /// The exit code for an invalid configuration.
 const CONFIGURATION: i32 = 2;
 /// The exit code when the configuration is valid, but the server can't start.
@@ -111,16 +113,6 @@ async fn a_directory_that_cannot_be_written() {
     }
     assert_eq!(fs::read_to_string(file).unwrap(), "not a directory");
     lost_nothing(&cluster).await;
-}
-
-/// All files below a directory.
-fn files(directory: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
-    }
-    found
 }
 
 /// Returns the offsets of `pattern` in `bytes`.

@@ -7,23 +7,10 @@ use ringfence_harness::{
     raw::{bytes, text},
     wait::{PATIENCE, within},
 };
-use ringfence_proto::v1::{watch_request::Request, watch_response::Response, *};
+use ringfence_proto::v1::{watch_response::Response, *};
 use rustix::process::Signal;
 
-/// Opens a watch, and returns its request sender and its response stream.
-async fn watch(
-    cluster: &TestCluster,
-    id: u64,
-) -> (tokio::sync::mpsc::Sender<WatchRequest>, tonic::Streaming<WatchResponse>) {
-    let (requests, receiver) = tokio::sync::mpsc::channel(1);
-    let create = WatchCreate { watch_id: 1, prefix: true, ..Default::default() };
-    requests.send(WatchRequest { request: Some(Request::Create(create)) }).await.unwrap();
-    let receiver = tokio_stream::wrappers::ReceiverStream::new(receiver);
-    let mut responses = cluster.raw(id).watch.watch(receiver).await.unwrap().into_inner();
-    let first = within("the watch to be there", responses.message()).await.unwrap().unwrap();
-    assert!(matches!(first.response, Some(Response::Created(_))), "{first:?}");
-    (requests, responses)
-}
+use crate::faults::abuse::watch;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_with_open_streams_stops_and_keeps_its_data() {
@@ -36,7 +23,7 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
 
     // Open one of each kind of long-running call: a watch, an election observer, a renewal stream
     // and a lock wait.
-    let (_requests, mut responses) = watch(&cluster, 1).await;
+    let (_requests, mut responses) = watch(&mut cluster.raw(1), "").await;
     let observe = ElectionObserveRequest { name: bytes("e") };
     let mut observed = node.election.observe(observe).await.unwrap().into_inner();
     within("the first observation", observed.message()).await.unwrap().unwrap();
@@ -70,8 +57,7 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
     cluster.revive(1).await;
     let mut node = cluster.raw(1);
     assert_eq!(node.get("k").await.unwrap().as_deref(), Some("v"));
-    let validate = LockValidateRequest { name: bytes("l"), token: held.token, ..Default::default() };
-    assert!(node.lock.validate(validate).await.unwrap().into_inner().owner, "a restart costs nobody his lock");
+    assert!(node.owns("l", held.token).await.unwrap(), "a restart costs nobody his lock");
     assert_eq!(node.versions("k").await.unwrap()[0].revision, 2);
 }
 

@@ -21,7 +21,7 @@ use ringfence_proto::peer::{Sender, StatusRequest, peer_client::PeerClient};
 use ringfence_tls::{Group, Source};
 use tonic::{Code, Status, transport::Endpoint};
 
-async fn secured(nodes: usize) -> TestCluster {
+pub async fn secured(nodes: usize) -> TestCluster {
     TestCluster::of(Cluster::builder().nodes(nodes).tls()).await
 }
 

@@ -3,19 +3,14 @@
 use std::{fs, path::Path};
 
 use ringfence_client::{Client, Error};
-use ringfence_cluster::{
-    Cluster,
-    certs::{self, Authority, LOCAL_NAMES, Use, Validity},
-};
+use ringfence_cluster::certs::{self, Authority, LOCAL_NAMES, Use, Validity};
 use ringfence_harness::{
     TestCluster,
     wait::{poll, until},
 };
 use tempfile::TempDir;
 
-async fn secured() -> TestCluster {
-    TestCluster::of(Cluster::builder().nodes(3).tls()).await
-}
+use super::tls::secured;
 
 /// Creates a second CA in a new directory, with a certificate for each of three nodes and for a
 /// client.
@@ -45,7 +40,7 @@ async fn is_served(cluster: &TestCluster, id: u64, directory: &Path) {
 
 #[tokio::test]
 async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
-    let cluster = secured().await;
+    let cluster = secured(3).await;
     let own = cluster.certs();
     let (place, _) = another();
     let old = fs::read_to_string(own.join("ca.pem")).unwrap();
@@ -104,7 +99,7 @@ async fn a_whole_cluster_moves_to_another_ca_without_a_restart() {
 
 #[tokio::test]
 async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_fixed() {
-    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let cluster = secured(1).await;
     let own = cluster.certs();
     let (place, _) = another();
     let cert = certs::of_name(&own, "node1").cert;
@@ -126,7 +121,7 @@ async fn a_broken_renewal_keeps_the_old_certificate_until_it_is_fixed() {
 
 #[tokio::test]
 async fn a_client_takes_its_new_certificate_for_its_next_connection() {
-    let cluster = TestCluster::of(Cluster::builder().nodes(1).tls()).await;
+    let cluster = secured(1).await;
     let client = cluster.client().await;
     client.kv().put("a", "1").await.unwrap();
     let (place, _) = another();

@@ -17,9 +17,10 @@ use opentelemetry_proto::tonic::{
 use ringfence_client::{Client, Lock};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, http, wait::until};
-use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
+
+use crate::common::listen;
 
 /// A span, with the member that exported it.
 #[derive(Clone, Debug)]
@@ -31,7 +32,7 @@ struct ReceivedSpan {
 }
 
 #[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<ReceivedSpan>>>);
+pub struct Collector(Arc<Mutex<Vec<ReceivedSpan>>>);
 
 fn fields(attributes: &[KeyValue]) -> BTreeMap<String, String> {
     let text = |value: &Value| match value {
@@ -52,7 +53,7 @@ impl TraceService for Collector {
         for group in request.into_inner().resource_spans {
             let resource = fields(&group.resource.unwrap_or_default().attributes);
             let spans = group.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            let member = resource["service.instance.id"].clone();
+            let member = resource.get("service.instance.id").cloned().unwrap_or_default();
             let reported = spans.map(|span| ReceivedSpan {
                 member: member.clone(),
                 fields: fields(&span.attributes),
@@ -67,12 +68,15 @@ impl TraceService for Collector {
 
 impl Collector {
     /// Starts the collector and returns its address.
-    async fn start(&self) -> String {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
+    pub async fn start(&self) -> String {
+        let (listener, address) = listen().await;
         let service = TraceServiceServer::new(self.clone());
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(TcpListenerStream::new(listener)));
         format!("http://{address}")
+    }
+
+    pub fn spans(&self) -> Vec<Span> {
+        self.0.lock().unwrap().iter().map(|reported| reported.span.clone()).collect()
     }
 
     /// Waits until the spans of `trace` satisfy `complete`, and returns them.
@@ -106,6 +110,13 @@ fn below<'a>(spans: &'a [ReceivedSpan], parent: &[u8], name: &str) -> &'a Receiv
     }
 }
 
+/// Whether the spans of both the request and its apply have arrived.
+fn is_whole(spans: &[ReceivedSpan]) -> bool {
+    spans.iter().any(|reported| reported.fields.contains_key("door"))
+        && spans.iter().any(|reported| reported.span.name == "apply")
+}
+
+const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const CALLER: &str = "00f067aa0ba902b7";
 
 /// Returns the `traceparent` header for a request in this trace.
@@ -130,7 +141,6 @@ async fn put_with(address: &str, headers: &str) {
 
 #[tokio::test]
 async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
-    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     const UNSAMPLED: &str = "4bf92f3577b34da6a3ce929d0e0e4737";
     let collector = Collector::default();
     let cluster = cluster(&collector).await;
@@ -139,10 +149,6 @@ async fn a_write_is_followed_from_its_caller_to_the_member_that_applies_it() {
     put(&address, &header(UNSAMPLED, false)).await;
     put(&address, &header(TRACE, true)).await;
 
-    let is_whole = |spans: &[ReceivedSpan]| {
-        spans.iter().any(|reported| reported.fields.contains_key("door"))
-            && spans.iter().any(|reported| reported.span.name == "apply")
-    };
     let spans = collector.trace(TRACE, is_whole).await;
     let request = below(&spans, &bytes(CALLER), "PUT /v1/kv/{key}");
     assert_eq!((&*request.fields["door"], &*request.fields["outcome"]), ("http", "ok"));
@@ -197,8 +203,7 @@ async fn a_wait_names_the_token_ahead_which_leads_to_the_holders_trace() {
 
 #[tokio::test]
 async fn a_collector_that_is_gone_holds_nothing_up() {
-    let nobody = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let endpoint = nobody.local_addr().unwrap().to_string();
+    let (nobody, endpoint) = listen().await;
     drop(nobody);
     let cluster = TestCluster::of(Cluster::builder().nodes(1).http().setting("otlp_endpoint", endpoint)).await;
     cluster.leader().await;
@@ -214,17 +219,12 @@ async fn a_collector_that_is_gone_holds_nothing_up() {
 
 #[tokio::test]
 async fn tracestate_is_on_all_spans_on_every_member() {
-    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
     let cluster = cluster(&collector).await;
     cluster.leader().await;
     let address = cluster.node(cluster.follower().await).client_address().to_owned();
     let states = "tracestate: vendor=a-b \r\ntracestate: other=1";
     put_with(&address, &format!("traceparent: {}\r\n{states}", header(TRACE, true))).await;
-    let is_whole = |spans: &[ReceivedSpan]| {
-        spans.iter().any(|reported| reported.fields.contains_key("door"))
-            && spans.iter().any(|reported| reported.span.name == "apply")
-    };
     for reported in collector.trace(TRACE, is_whole).await {
         assert_eq!(reported.span.trace_state, "vendor=a-b,other=1", "{reported:#?}");
     }
@@ -232,7 +232,6 @@ async fn tracestate_is_on_all_spans_on_every_member() {
 
 #[tokio::test]
 async fn the_environment_names_the_service_and_its_attributes() {
-    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
     let builder = Cluster::builder().nodes(1).environment("OTEL_EXPORTER_OTLP_ENDPOINT", &collector.start().await);
     let builder = builder.environment("OTEL_RESOURCE_ATTRIBUTES", "service.name=locks%20of%20a,team=b");
@@ -245,7 +244,6 @@ async fn the_environment_names_the_service_and_its_attributes() {
 
 #[tokio::test]
 async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
-    const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
     let collector = Collector::default();
     let endpoint = collector.start().await;
     for (name, value, said) in [

@@ -9,7 +9,6 @@ use ringfence_harness::{
     http::{Answer, ask, exchange},
     wait::{poll, until, within},
 };
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -17,13 +16,7 @@ use tokio::{
     process::Child,
 };
 
-pub fn words(line: &str) -> Vec<&str> {
-    line.split_whitespace().collect()
-}
-
-pub fn terminate(child: &Child) {
-    kill_process(Pid::from_raw(child.id().unwrap() as i32).unwrap(), Signal::TERM).unwrap();
-}
+use crate::common::{listen, terminate, utf16, words};
 
 /// Reads until the text `end` has arrived, or until the stream closes.
 pub async fn read_to(stream: &mut TcpStream, end: &str) -> String {
@@ -42,12 +35,6 @@ pub async fn relay(from: &mut TcpStream, text: &str, to: &mut TcpStream, end: &s
     let read = read_to(to, end).await;
     assert!(read.ends_with(end), "{read:?}");
     read
-}
-
-pub async fn listen() -> (TcpListener, String) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    (listener, address)
 }
 
 /// Starts a service that answers with the head of each request, and with 500 for `/fail`.
@@ -201,8 +188,7 @@ async fn tokens_and_origins_are_checked_and_mistakes_open_nothing() {
     let (cli, address, keys) = (Cli::of(&cluster), echo().await, tempfile::NamedTempFile::new().unwrap());
     let key = |seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
     let jwks = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": URL_SAFE_NO_PAD.encode(key(1).public_key())}]});
-    std::fs::write(&keys, format!("\u{feff}{jwks}").encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
-        .unwrap();
+    std::fs::write(&keys, utf16(&jwks.to_string())).unwrap();
     let bearer = |seed, expiry: u64| {
         let parts = [json!({"alg": "EdDSA"}), json!({"iss": "us", "aud": "shop", "sub": "ann\n", "exp": expiry})];
         let signed = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");

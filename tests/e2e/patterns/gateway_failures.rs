@@ -9,7 +9,8 @@ use ringfence_harness::{
 };
 use tokio::io::AsyncWriteExt as _;
 
-use super::gateway::{Gateway, echo, listen, read_to, relay, route, terminate};
+use super::gateway::{Gateway, echo, read_to, relay, route};
+use crate::common::{listen, terminate};
 
 fn upload(path: &str, bytes: usize) -> Vec<u8> {
     let head = format!("POST {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\nContent-Length: {bytes}\r\n\r\n");

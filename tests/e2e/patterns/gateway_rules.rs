@@ -19,7 +19,8 @@ use ringfence_harness::{
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt as _;
 
-use super::gateway::{Gateway, echo, listen, read_to, relay, route, words};
+use super::gateway::{Gateway, echo, read_to, relay, route};
+use crate::common::{listen, words};
 
 fn key(seed: u8) -> Ed25519KeyPair {
     Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap()

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringfence_client::{Client, Credentials, DeleteOptions, GetOptions, Keys, Rights, Role, Rule};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
-    TestCluster, binaries,
+    TestCluster,
     cli::Cli,
     wait::{poll, until, within},
 };
@@ -104,9 +104,7 @@ async fn runs_continue_after_an_outage_and_after_a_restore() {
     let file = scene.cluster.directory().join("backup");
     Cli::of(&scene.cluster).text(&["backup", file.to_str().unwrap()]).await;
     let restored = TestCluster::prepare(Cluster::builder().name("restored").nodes(1));
-    let mut restore = tokio::process::Command::new(binaries::server());
-    restore.env_clear().arg("restore").arg(&file).arg("--config").arg(restored.node(1).config());
-    assert!(restore.output().await.unwrap().status.success());
+    restored.restore(1, &file).await;
     restored.revive(1).await;
 
     scene.cluster.node(1).pause().await.unwrap();

@@ -25,10 +25,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{
-    gateway::{listen, terminate},
-    sagas_over_http::{NAME, Shop},
-};
+use super::sagas_over_http::{NAME, Shop};
+use crate::common::{listen, terminate};
 
 const ORDERS_DEFAULT: usize = 100;
 const STEPS: &str = "step = [

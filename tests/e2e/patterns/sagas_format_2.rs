@@ -2,27 +2,19 @@
 
 use std::{process::Stdio, sync::Arc, time::Duration};
 
-use opentelemetry_proto::tonic::{
-    collector::trace::v1::{
-        ExportTraceServiceRequest, ExportTraceServiceResponse,
-        trace_service_server::{TraceService, TraceServiceServer},
-    },
-    trace::v1::Span,
-};
+use opentelemetry_proto::tonic::trace::v1::Span;
 use ringfence_harness::{
     cli, http,
     wait::{poll, until, within},
 };
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use tokio::{net::TcpListener, process::Child, sync::Mutex};
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::{Request, Response, Status, transport::Server};
+use tokio::process::Child;
 
 use super::{
     sagas_over_http::{NAME, Shop},
     step_service::{HELD, StepService},
 };
+use crate::{common::terminate, operations::traces::Collector};
 
 /// Sets up a `Shop` whose saga has these steps. In the steps, `${AT}` stands for the service's
 /// address.
@@ -33,10 +25,6 @@ pub async fn open(steps: &str) -> (Shop, Arc<StepService>) {
 
 pub fn work(shop: &Shop, service: &StepService) -> Child {
     shop.worker(&format!("http://{}", service.address), "5m").spawn().unwrap()
-}
-
-fn terminate(worker: &Child) {
-    kill_process(Pid::from_raw(worker.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
 }
 
 fn events(run: &Value) -> String {
@@ -216,33 +204,17 @@ async fn waiting_runs_move_to_a_new_version_without_disturbing_its_calls() {
     assert_eq!(service.paths("old"), ["/ship"]);
 }
 
-#[derive(Clone, Default)]
-struct Collector(Arc<Mutex<Vec<Span>>>);
-
-#[tonic::async_trait]
-impl TraceService for Collector {
-    async fn export(
-        &self,
-        request: Request<ExportTraceServiceRequest>,
-    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let scopes = request.into_inner().resource_spans.into_iter().flat_map(|group| group.scope_spans);
-        self.0.lock().await.extend(scopes.flat_map(|scope| scope.spans));
-        Ok(Response::new(ExportTraceServiceResponse::default()))
-    }
-}
-
 #[tokio::test]
 async fn stuck_runs_are_visible_everywhere_and_can_be_handled_in_bulk() {
     let service = StepService::start(None).await;
     let steps = format!("step = [{{ name = 'charge', run = 'http://{}/charge' }}]", service.address);
     let shop = Shop::with(&format!("format = 2\nname = '{NAME}'\nversion = 1\n{steps}")).await;
-    let (listener, collector) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Collector::default());
+    let collector = Collector::default();
+    let endpoint = collector.start().await.replace("http://", "");
     let mut command = shop.worker("", "5m");
-    command.args(["--json", "--admin=127.0.0.1:0", &format!("--otlp-endpoint={}", listener.local_addr().unwrap())]);
-    let server = Server::builder().add_service(TraceServiceServer::new(collector.clone()));
-    tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+    command.args(["--json", "--admin=127.0.0.1:0", &format!("--otlp-endpoint={endpoint}")]);
     let mut worker = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let mut printed = tokio::io::AsyncBufReadExt::lines(tokio::io::BufReader::new(worker.stdout.take().unwrap()));
+    let mut printed = cli::printed(&mut worker);
     let admin = cli::next(&mut printed).await["admin"].as_str().unwrap().to_owned();
     let serves = async |address: &str, path: &str, text: &str| {
         poll(text, async || http::ask(address, "GET", path).await.unwrap().body, |body| body.contains(text)).await;
@@ -273,7 +245,7 @@ async fn stuck_runs_are_visible_everywhere_and_can_be_handled_in_bulk() {
     let sent = service.calls("c").pop().unwrap().headers["traceparent"].clone();
     let hex = |id: &[u8]| id.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     until("the spans of a run and its step", async || {
-        let spans = collector.0.lock().await;
+        let spans = collector.spans();
         let step = spans.iter().find(|span| sent == format!("00-{}-{}-01", hex(&span.trace_id), hex(&span.span_id)));
         let is_parent = |run: &Span| step.is_some_and(|step| step.parent_span_id == run.span_id) && run.name == NAME;
         spans.iter().any(is_parent).then_some(()).ok_or(spans.len())

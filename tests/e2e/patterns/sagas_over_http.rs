@@ -10,12 +10,12 @@ use ringfence_harness::{
     wait::{poll, until, within},
 };
 use ringfence_patterns::{Health, Service};
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::step_service::{SILENCE, StepService};
+use crate::common::{terminate, utf16};
 
 pub const NAME: &str = "shop/order";
 const ORDER: &str = r#"
@@ -53,9 +53,7 @@ impl Shop {
 
     /// Saves the saga's definition as PowerShell does: in UTF-16, with a byte order mark and CRLF.
     pub fn save(&self, file: &str) {
-        let text = format!("\u{feff}{}", file.replace('\n', "\r\n"));
-        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        fs::write(self.place.path().join("order.toml"), bytes).unwrap();
+        fs::write(self.place.path().join("order.toml"), utf16(&file.replace('\n', "\r\n"))).unwrap();
     }
 
     pub fn worker(&self, at: &str, ttl: &str) -> Command {
@@ -182,7 +180,7 @@ async fn https_needs_a_trusted_certificate() {
 
     // The TTL is longer than this test waits, so the next worker gets the runs only if this worker
     // releases them.
-    kill_process(Pid::from_raw(wary.id().unwrap().cast_signed()).unwrap(), Signal::TERM).unwrap();
+    terminate(&wary);
     assert!(within("the worker to end", wary.wait()).await.unwrap().success());
     let _trusting = worker.env("SSL_CERT_FILE", ours.ca()).spawn().unwrap();
     shop.ends("1", "done").await;

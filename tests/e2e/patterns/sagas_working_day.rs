@@ -7,12 +7,12 @@ use ringfence_patterns::{Error, Health, Runs, Service, Stuck, share_of};
 use serde_json::json;
 
 use super::{
-    gateway::{terminate, words},
     sagas_format_2::{open, work},
     sagas_over_http::{NAME, Shop},
     shop::{Fault, STEPS, Scene, done, saga, undone},
     step_service::{HELD, SILENCE, StepService},
 };
+use crate::common::{terminate, words};
 
 const CHARGE: &str = "name = 'charge', run = '${AT}/charge', undo = '${AT}/refund/{result.id}'";
 const SHIP: &str = "name = 'ship', run = '${AT}/ship'";

@@ -10,6 +10,8 @@ use ringfence_harness::{
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use tokio::process::Child;
 
+use crate::common::terminate;
+
 /// A script that logs its start and its end. It begins with `cat`, which checks that standard input
 /// is empty, and would block otherwise.
 const JOB: &str = r#"cat; trap 'echo end $RINGFENCE_TOKEN >>$RINGFENCE_SHARE; exit' TERM
@@ -53,7 +55,7 @@ async fn commands_spread_and_each_ends_before_its_successor_starts() {
     runs_commands(place, &first, 4).await;
     let second = machine(&cli, place, &options, JOB);
     runs_commands(place, &second, 2).await;
-    kill_process(pid(first.id().unwrap()), Signal::TERM).unwrap();
+    terminate(&first);
     assert!(within("the first to end", first.wait()).await.unwrap().success());
     runs_commands(place, &second, 4).await;
 
@@ -108,7 +110,7 @@ async fn a_machine_whose_commands_keep_failing_rests_while_another_one_works() {
     let resting = resting.await.to_string();
     assert!(resting.contains("exit code 7") && resting.contains(&format!("[{}]", broken.id().unwrap())), "{resting}");
 
-    kill_process(pid(working.id().unwrap()), Signal::TERM).unwrap();
+    terminate(&working);
     fs::remove_file(place.join("failed")).unwrap();
     until("the last machine to try again", async || fs::metadata(place.join("failed"))).await;
 }

@@ -9,7 +9,6 @@ use std::{
 use ringfence_cluster::certs::Certificate;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
-    net::TcpListener,
     sync::watch,
 };
 use tokio_rustls::{
@@ -19,6 +18,8 @@ use tokio_rustls::{
         pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     },
 };
+
+use crate::common::listen;
 
 /// A pseudo status that makes the service never answer.
 pub const SILENCE: &str = "";
@@ -48,8 +49,7 @@ impl StepService {
             let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key).unwrap();
             TlsAcceptor::from(Arc::new(config))
         });
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap().to_string();
+        let (listener, address) = listen().await;
         let service = Arc::new(Self { address, answers: watch::Sender::default(), calls: Mutex::default() });
         let serving = service.clone();
         tokio::spawn(async move {

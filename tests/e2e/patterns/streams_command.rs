@@ -10,7 +10,7 @@ use ringfence_harness::{
 use ringfence_patterns::Streams;
 use serde_json::json;
 
-use super::gateway::{terminate, words};
+use crate::common::{terminate, words};
 
 #[tokio::test]
 async fn the_example_builds_a_state_and_a_read_model() {

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ringfence_harness::{TestCluster, cli::Cli, wait::poll};
+use ringfence_harness::{TestCluster, wait::poll};
 
 use super::client::{CLOSED, Redis, begins, cluster};
+use crate::common::roles_on;
 
 /// The commands that need no login.
 const OPEN: &str = "auth hello punsubscribe quit reset sentinel unsubscribe";
@@ -23,19 +24,6 @@ const WRITES: &str = "blpop l 0; brpop l 0; decr s; decrby s 1; del s; delex s; 
     zremrangebyscore z 0 1; sadd m b; srem m a; zinterstore n 1 z";
 const GET: &str = "\"return redis.pcall('get', 's')\"";
 const SET: &str = "\"return redis.pcall('set', 's', 2)\"";
-
-/// Switches roles on, and adds users. Each user has the password `secret` and a role of its own.
-pub async fn roles_on(cluster: &TestCluster, users: &[(&str, &[&str])]) -> Cli {
-    let (admin, file) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
-    std::fs::write(&file, "secret").unwrap();
-    admin.text(&["access", "on", "--admin", "alice", "--password-file", file.to_str().unwrap()]).await;
-    for (user, rights) in users {
-        let role = user.replace(' ', "-");
-        admin.text(&[&["role", "put", &role], *rights].concat()).await;
-        admin.text(&["user", "add", user, "--role", &role, "--password-file", file.to_str().unwrap()]).await;
-    }
-    admin
-}
 
 pub async fn logged_in(cluster: &TestCluster, user: &str) -> Redis {
     let mut redis = Redis::open(cluster, 1).await;

@@ -9,9 +9,10 @@ use ringfence_harness::{
 };
 
 use super::{
-    access::{logged_in, roles_on},
+    access::logged_in,
     client::{NIL, Redis, begins, cluster},
 };
+use crate::common::roles_on;
 
 /// Renews the read locks `1` to `100`, and the key of each of their readers.
 const RENEW: &str = "EVAL \"local n = 0 for lock = 1, 100 do n = n + redis.call('expire', lock, 900) \

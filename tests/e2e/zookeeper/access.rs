@@ -19,6 +19,7 @@ use super::{
     nodes::{watch_all, watches_are},
     sessions::cluster,
 };
+use crate::common::roles_on;
 
 pub fn acl(perms: i32, scheme: &str, id: &str) -> Vec<Acl> {
     vec![Acl { perms, scheme: scheme.into(), id: id.into() }]
@@ -34,14 +35,6 @@ pub fn set_acl(path: &str, acl: Vec<Acl>) -> Request {
 
 fn unreadable() -> Vec<Acl> {
     acl(perms::ALL & !perms::READ, "world", "anyone")
-}
-
-/// Switches roles on, and returns a CLI that is logged in as the admin.
-pub async fn roles_on(cluster: &TestCluster) -> Cli {
-    let (admin, password) = (Cli::of(cluster).at_home(cluster.directory()), cluster.directory().join("password"));
-    std::fs::write(&password, "wonderland").unwrap();
-    admin.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
-    admin
 }
 
 async fn grant_anonymous(admin: &Cli, keys: &str) {
@@ -119,7 +112,7 @@ async fn every_operation_is_checked_against_the_roles() {
     let cluster = TestCluster::of(cluster(1)).await;
     let mut zk = Zk::open(&cluster, 1).await;
     zk.all([create("/a", "", PERSISTENT), create("/own", "", PERSISTENT)]).await;
-    let (before, admin) = (zk.zxid, roles_on(&cluster).await);
+    let (before, admin) = (zk.zxid, roles_on(&cluster, &[]).await);
     for request in guarded() {
         assert_eq!(zk.call(request.clone()).await, Err(code::NO_AUTH), "{request:?}");
     }
@@ -142,7 +135,7 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
     let entries = (0..10).flat_map(|user| acl(perms::READ, "sasl", &format!("{user}{}", "x".repeat(900))));
     let large: Vec<_> = entries.chain(Acl::open()).collect();
     zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
-    grant_anonymous(&roles_on(&cluster).await, "zk/*").await;
+    grant_anonymous(&roles_on(&cluster, &[]).await, "zk/*").await;
     // The probe exceeds the quota only together with `/before`, so it needs the new role's count.
     let read = async || zk.codes([create("/probe", &"x".repeat(25_000), PERSISTENT), delete("/probe")]).await;
     poll("the first count", read, |codes| codes[0] == code::SYSTEM).await;

@@ -9,9 +9,10 @@ use ringfence_harness::{
 use ringfence_zookeeper_wire::{Acl, Request, Response, code, flags::PERSISTENT, perms};
 
 use super::{
-    access::{acl, create_with, roles_on, set_acl},
+    access::{acl, create_with, set_acl},
     sessions::cluster,
 };
+use crate::common::roles_on;
 
 /// The ACL id that ZooKeeper's `digest` scheme derives from the login `super:secret`.
 const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
@@ -91,7 +92,7 @@ async fn only_an_admin_sets_an_acl_from_outside() {
     let mut zk = Zk::open(&cluster, 1).await;
     let lost = |path| create_with(path, acl(perms::CREATE, "world", "anyone"), PERSISTENT);
     zk.all([lost("/a"), lost("/a/b"), lost("/a/b/c"), lost("/a-")]).await;
-    let admin = roles_on(&cluster).await;
+    let admin = roles_on(&cluster, &[]).await;
     admin.text(&["role", "put", "zookeeper", "--read", "zk/*", "--write", "zk/*"]).await;
     admin.text(&["user", "add", "", "--role", "zookeeper", "--no-password"]).await;
     let repair = |path, flags: &[&'static str]| [&["zookeeper", "set-acl", path, "world:anyone:r"], flags].concat();

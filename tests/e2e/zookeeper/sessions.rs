@@ -2,10 +2,10 @@
 
 use ringfence_cluster::{Builder, Cluster};
 use ringfence_harness::{
-    TestCluster, binaries,
+    TestCluster,
     cli::Cli,
     http,
-    wait::{until, within},
+    wait::until,
     zookeeper::{Zk, create, delete, get, new_session, set, word},
 };
 use ringfence_zookeeper_wire::{
@@ -13,6 +13,8 @@ use ringfence_zookeeper_wire::{
     flags::{EPHEMERAL, PERSISTENT},
     perms, watch_mode,
 };
+
+use crate::common::roles_on;
 
 /// The test client sends no pings, so its sessions need a long timeout.
 pub fn cluster(nodes: usize) -> Builder {
@@ -107,10 +109,7 @@ async fn a_restore_keeps_nodes_and_ends_sessions() {
     old.all([delete("/lock"), create("/lock", "", EPHEMERAL)]).await;
 
     let restored = TestCluster::prepare(cluster(1).name("restored"));
-    let mut restore = tokio::process::Command::new(binaries::server());
-    restore.env_clear().arg("restore").arg(&file).arg("--config").arg(restored.node(1).config());
-    let output = within("the restore", restore.output()).await.unwrap();
-    assert!(output.status.success(), "{output:?}");
+    restored.restore(1, &file).await;
     restored.revive(1).await;
     assert_eq!(Zk::connect(&restored, 1, &old.resumption()).await.session.timeout_ms, 0);
     let mut new = Zk::open(&restored, 1).await;
@@ -139,9 +138,7 @@ async fn a_certificate_names_the_client() {
 #[tokio::test]
 async fn roles_restrict_reads_writes_and_events() {
     let cluster = TestCluster::of(cluster(1)).await;
-    let (admin, password) = (Cli::of(&cluster).at_home(cluster.directory()), cluster.directory().join("password"));
-    std::fs::write(&password, "wonderland").unwrap();
-    admin.text(&["access", "on", "--admin", "alice", "--password-file", password.to_str().unwrap()]).await;
+    let admin = roles_on(&cluster, &[]).await;
     let mut zk = Zk::open(&cluster, 1).await;
     assert_eq!(zk.codes([get("/", false), create("/a", "", PERSISTENT)]).await, [code::NO_AUTH; 2]);
 

@@ -15,7 +15,7 @@ use ringfence_etcd::proto::{
     v3lockpb::{LockRequest, lock_client::LockClient},
 };
 use ringfence_harness::{
-    raw::{Raw, campaign, delete, put, refusal, then_put, try_acquire},
+    raw::{Raw, bytes, campaign, delete, put, refusal, then_put, try_acquire},
     wait::within,
 };
 use ringfence_proto::v1::{self, access_client::AccessClient, compare::Target, watch_request, watch_response};
@@ -27,6 +27,7 @@ use tonic::{
 };
 
 use super::operation::Operation;
+use crate::operations::logins::by;
 
 /// The TTL of sessions that nobody renews.
 const TTL_MS: u64 = 60_000;
@@ -90,15 +91,10 @@ impl Caller {
     }
 
     fn show<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        if let Some(token) = &self.token {
-            request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().expect("a header"));
-        }
-        request
+        by(self.token.as_deref().unwrap_or_default(), message)
     }
 
     async fn by_grpc(&self, mut raw: Raw, admin: &Client, ask: &Operation) -> bool {
-        let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
         let done = match ask {
             Operation::Read(keys) => {
                 let (key, range_end, prefix) = native(keys);
@@ -106,7 +102,7 @@ impl Caller {
                 raw.kv.range(self.show(range)).await.map(drop)
             }
             Operation::History(key) => {
-                let history = v1::HistoryRequest { key: name(key), ..Default::default() };
+                let history = v1::HistoryRequest { key: bytes(key), ..Default::default() };
                 raw.kv.history(self.show(history)).await.map(drop)
             }
             Operation::Watch(keys) => return self.watch(raw, keys).await,
@@ -116,7 +112,7 @@ impl Caller {
             }
             Operation::Create(key) => {
                 let compare =
-                    vec![v1::Compare { key: name(key), target: Some(Target::Version(0)), ..Default::default() }];
+                    vec![v1::Compare { key: bytes(key), target: Some(Target::Version(0)), ..Default::default() }];
                 let txn = v1::TxnRequest { compare, then: vec![then_put(put(key, "v"))], ..Default::default() };
                 raw.kv.txn(self.show(txn)).await.map(drop)
             }
@@ -128,7 +124,7 @@ impl Caller {
             Operation::Txn([compared, written, deleted]) => {
                 let exists = v1::Compare {
                     op: v1::compare::Op::Greater.into(),
-                    key: name(compared),
+                    key: bytes(compared),
                     target: Some(Target::Version(0)),
                     ..Default::default()
                 };
@@ -154,11 +150,11 @@ impl Caller {
                 Err(status) => Err(status),
             },
             Operation::Holder(lock) => {
-                let describe = v1::LockDescribeRequest { name: name(lock), ..Default::default() };
+                let describe = v1::LockDescribeRequest { name: bytes(lock), ..Default::default() };
                 raw.lock.describe(self.show(describe)).await.map(drop)
             }
             Operation::ForceRelease(lock) => {
-                let release = v1::LockForceReleaseRequest { name: name(lock), token: 1, reason: String::new() };
+                let release = v1::LockForceReleaseRequest { name: bytes(lock), token: 1, reason: String::new() };
                 raw.lock.force_release(self.show(release)).await.map(drop)
             }
             Operation::Compact => raw.kv.compact(self.show(v1::CompactRequest { revision: 1 })).await.map(drop),
@@ -239,8 +235,7 @@ impl Caller {
     }
 
     async fn by_etcd(&self, channel: &Channel, admin: &Client, ask: &Operation) -> Option<bool> {
-        let name = |name: &str| Bytes::copy_from_slice(name.as_bytes());
-        let put = |key: &str| etcd::PutRequest { key: name(key), value: "v".into(), ..Default::default() };
+        let put = |key: &str| etcd::PutRequest { key: bytes(key), value: "v".into(), ..Default::default() };
         let op = |request| etcd::RequestOp { request: Some(request) };
         let mut kv = KvClient::new(channel.clone());
         let done = match ask {
@@ -254,7 +249,7 @@ impl Caller {
                 kv.put(self.show(etcd::PutRequest { prev_kv: true, ..put(key) })).await.map(drop)
             }
             Operation::Create(key) => {
-                let absent = etcd::Compare { key: name(key), ..Default::default() };
+                let absent = etcd::Compare { key: bytes(key), ..Default::default() };
                 let success = vec![op(request_op::Request::RequestPut(put(key)))];
                 let txn = etcd::TxnRequest { compare: vec![absent], success, failure: Vec::new() };
                 kv.txn(self.show(txn)).await.map(drop)
@@ -266,11 +261,11 @@ impl Caller {
             Operation::Txn([compared, written, deleted]) => {
                 let exists = etcd::Compare {
                     result: etcd::compare::CompareResult::Greater.into(),
-                    key: name(compared),
+                    key: bytes(compared),
                     target_union: Some(TargetUnion::Version(0)),
                     ..Default::default()
                 };
-                let delete = etcd::DeleteRangeRequest { key: name(deleted), ..Default::default() };
+                let delete = etcd::DeleteRangeRequest { key: bytes(deleted), ..Default::default() };
                 let success = vec![op(request_op::Request::RequestPut(put(written)))];
                 let failure = vec![op(request_op::Request::RequestDeleteRange(delete))];
                 kv.txn(self.show(etcd::TxnRequest { compare: vec![exists], success, failure })).await.map(drop)
@@ -280,11 +275,11 @@ impl Caller {
                 Ok(lease) => {
                     let claimed = match ask {
                         Operation::Lock(lock) => {
-                            let lock = LockRequest { name: name(lock), lease };
+                            let lock = LockRequest { name: bytes(lock), lease };
                             LockClient::new(channel.clone()).lock(self.show(lock)).await.map(drop)
                         }
                         Operation::Campaign(election) => {
-                            let campaign = CampaignRequest { name: name(election), lease, value: Bytes::new() };
+                            let campaign = CampaignRequest { name: bytes(election), lease, value: Bytes::new() };
                             ElectionClient::new(channel.clone()).campaign(self.show(campaign)).await.map(drop)
                         }
                         _ => unreachable!("as above"),
