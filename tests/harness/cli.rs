@@ -42,6 +42,13 @@ impl Cli {
         Self { endpoints: test_cluster.endpoints().join(","), environment }
     }
 
+    /// Starts a cluster of this many nodes, and targets it.
+    pub async fn with_cluster(nodes: usize) -> (TestCluster, Self) {
+        let cluster = TestCluster::start(nodes).await;
+        let cli = Self::of(&cluster);
+        (cluster, cli)
+    }
+
     /// Targets these endpoints, without TLS.
     #[must_use]
     pub fn plain(endpoints: &str) -> Self {

@@ -48,6 +48,20 @@ impl TestCluster {
         Self::of(Cluster::builder().nodes(nodes)).await
     }
 
+    /// Starts this many nodes, and connects a client to them.
+    pub async fn with_client(nodes: usize) -> (Self, Client) {
+        let cluster = Self::start(nodes).await;
+        let client = cluster.client().await;
+        (cluster, client)
+    }
+
+    /// Starts one node, and returns a connection to it too.
+    pub async fn single() -> (Self, Raw) {
+        let cluster = Self::start(1).await;
+        let node = cluster.raw(1);
+        (cluster, node)
+    }
+
     /// Returns a builder with long election timeouts, for a test that needs a member to stay the
     /// leader, or to stay eligible for election. With the default timeouts, a busy machine or one
     /// slow sync could legitimately change that.
@@ -92,6 +106,24 @@ impl TestCluster {
     #[must_use]
     pub fn ids(&self) -> Vec<u64> {
         self.nodes().iter().map(Node::id).collect()
+    }
+
+    /// Ids of all nodes but one.
+    #[must_use]
+    pub fn others(&self, except: u64) -> Vec<u64> {
+        self.ids().into_iter().filter(|id| *id != except).collect()
+    }
+
+    /// Starts these nodes' processes, without waiting for them.
+    pub fn spawn(&self, ids: impl IntoIterator<Item = u64>) {
+        ids.into_iter().for_each(|id| self.node(id).spawn().unwrap());
+    }
+
+    /// Kills these running nodes, one after the other.
+    pub async fn kill(&self, ids: impl IntoIterator<Item = u64>) {
+        for id in ids {
+            self.node(id).kill().await.unwrap();
+        }
     }
 
     /// Returns the node with this id.

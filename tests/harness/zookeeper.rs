@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::BytesMut;
-use ringfence_cluster::certs;
+use ringfence_cluster::{Builder, certs};
 use ringfence_zookeeper_wire::{ConnectRequest, ConnectResponse, Create, Reply, Request, Response, Stat, take_frame};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -98,6 +98,13 @@ pub struct Zk {
 }
 
 impl Zk {
+    /// Starts a cluster, and connects to its first node.
+    pub async fn with_cluster(builder: Builder) -> (TestCluster, Self) {
+        let cluster = TestCluster::of(builder).await;
+        let zk = Self::open(&cluster, 1).await;
+        (cluster, zk)
+    }
+
     /// Opens a session.
     pub async fn open(test_cluster: &TestCluster, node: u64) -> Self {
         Self::connect(test_cluster, node, &new_session()).await

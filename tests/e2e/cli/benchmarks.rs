@@ -1,7 +1,7 @@
 //! `ringfence bench`: each workload runs on a real cluster and leaves nothing behind. No test here
 //! checks speed.
 
-use ringfence_harness::{TestCluster, cli::Cli};
+use ringfence_harness::cli::Cli;
 use serde_json::Value;
 
 const WORKLOADS: &[&str] =
@@ -16,8 +16,7 @@ fn arguments<'a>(workload: &'a str, more: &[&'a str]) -> Vec<&'a str> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_workload_works_and_cleans_up() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(3).await;
     for workload in WORKLOADS {
         let lines = cli.objects(&arguments(workload, &[])).await;
         let last = lines.last().unwrap();
@@ -33,8 +32,7 @@ async fn each_workload_works_and_cleans_up() {
 
 #[tokio::test]
 async fn a_fixed_rate_runs_the_requested_number_of_operations() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let last = cli.objects(&arguments("put", &["--rate", "50"])).await.pop().unwrap();
     assert_eq!((&last["rate"], &last["ops"], &last["errors"]), (&Value::from(50.0), &Value::from(50), &Value::from(0)));
     for wrong in ["0", "-1", "nan", "fast"] {
@@ -44,8 +42,7 @@ async fn a_fixed_rate_runs_the_requested_number_of_operations() {
 
 #[tokio::test]
 async fn each_watcher_sees_each_write_once() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let last = cli.objects(&arguments("watch", &["--writers", "4", "--rate", "50"])).await.pop().unwrap();
     // The run doesn't wait for events that are still in flight when it ends, so some may be
     // missing.
@@ -55,8 +52,7 @@ async fn each_watcher_sees_each_write_once() {
 
 #[tokio::test]
 async fn cleanup_deletes_more_keys_than_one_call_may() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let last = cli.objects(&["bench", "get", "--keys", "10100", "--duration", "1s"]).await.pop().unwrap();
     assert_eq!(last["errors"], 0, "{last}");
     assert_eq!(cli.objects(&["kv", "list", "--count"]).await[0]["count"], 0);
@@ -66,8 +62,7 @@ async fn cleanup_deletes_more_keys_than_one_call_may() {
 
 #[tokio::test]
 async fn hold_keeps_more_sessions_than_connections_and_samples_them_each_second() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let more = ["--clients", "200", "--connections", "2", "--duration", "2s", "--warmup", "1s"];
     let last = cli.objects(&[&["bench", "hold"], &more[..]].concat()).await.pop().unwrap();
     let looks = last["ops"].as_u64().unwrap();

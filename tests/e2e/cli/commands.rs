@@ -4,7 +4,7 @@
 use std::{fs, process::Stdio};
 
 use ringfence_harness::{
-    TestCluster, binaries,
+    binaries,
     cli::{Cli, Printed, next},
     wait::{poll, until, within},
 };
@@ -41,8 +41,7 @@ async fn pid(lines: &mut Printed) -> i64 {
 
 #[tokio::test]
 async fn signals_end_a_command_that_is_stopped() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let lock: &[&str] = &["lock", "run", "l", "--", "sh", "-c", STOPPED];
     let elect: &[&str] = &["elect", "run", "l", "--value", "v", "--", "sh", "-c", STOPPED];
     for (arguments, asked, code) in [
@@ -64,8 +63,7 @@ async fn signals_end_a_command_that_is_stopped() {
 
 #[tokio::test]
 async fn a_stopped_subprocess_ends_with_its_command() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let script = format!("sh -c '{}' & wait", STOPPED.replace('\'', "'\\''"));
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
     let part = pid(&mut lines).await;
@@ -77,8 +75,7 @@ async fn a_stopped_subprocess_ends_with_its_command() {
 
 #[tokio::test]
 async fn a_stopped_command_ends_when_its_lock_is_lost() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     for ignores in ["", "trap '' TERM; "] {
         let script = format!("{ignores}{STOPPED}");
         let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", &script]);
@@ -103,8 +100,7 @@ fn in_terminal(cli: &Cli, script: &str) -> tokio::process::Command {
 
 #[tokio::test]
 async fn a_background_job_that_reads_from_the_terminal() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("pid");
     let reading = format!("\"$CLI\" lock run l -- sh -c 'echo $$ >{}; exec cat'", file.display());
@@ -138,8 +134,7 @@ async fn a_background_job_that_reads_from_the_terminal() {
 
 #[tokio::test]
 async fn orphans_of_a_command_leave_no_zombies() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     // Each `sleep` becomes an orphan, because its subshell exits at once.
     let script = format!("for each in 1 2 3 4 5; do (sleep 0.1 &); done; {WAITING}");
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", &script]);
@@ -157,8 +152,7 @@ async fn orphans_of_a_command_leave_no_zombies() {
 
 #[tokio::test]
 async fn a_commands_arguments_are_not_published() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let (_child, mut lines) = cli.start(&["lock", "run", "l", "--", "sh", "-c", WAITING, "--password=hunter2"]);
     pid(&mut lines).await;
     let (_other, mut lines) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", WAITING, "hunter2"]);
@@ -173,8 +167,7 @@ async fn a_commands_arguments_are_not_published() {
 
 #[tokio::test]
 async fn a_run_within_a_run() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let program = binaries::cli().display().to_string();
     // The inner `lock run` must leave the outer election's environment variables usable.
     let script = format!(
@@ -201,8 +194,7 @@ async fn a_run_within_a_run() {
 
 #[tokio::test]
 async fn waits_survive_outages_and_candidates_campaign_again() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(1).await;
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "3s"]);
     next(&mut lines).await;
     let waiting = cli.command(&["lock", "run", "l", "--ttl", "3s", "--wait", "10m", "--", "echo", "ran"]);
@@ -238,8 +230,7 @@ async fn waits_survive_outages_and_candidates_campaign_again() {
 
 #[tokio::test]
 async fn a_deposed_candidate_campaigns_again() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let leading = format!("echo $RINGFENCE_TOKEN; {WAITING}");
     let (candidate, mut led) = cli.start(&["elect", "run", "e", "--value", "v", "--", "sh", "-c", &leading]);
     let first = next(&mut led).await.as_u64().unwrap();
@@ -255,8 +246,7 @@ async fn a_deposed_candidate_campaigns_again() {
 
 #[tokio::test]
 async fn a_candidate_with_a_wait_limit_exits_when_another_takes_over() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let (candidate, mut led) =
         cli.start(&["elect", "run", "e", "--value", "v", "--wait", "0s", "--", "sh", "-c", WAITING]);
     pid(&mut led).await;
@@ -282,8 +272,7 @@ async fn an_unbounded_wait_ends_if_no_member_ever_answers() {
 /// `--wait` also counts the time during which the cluster has no quorum.
 #[tokio::test]
 async fn an_outage_counts_as_waiting() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(3).await;
     cluster.node(1).kill().await.unwrap();
     cluster.node(2).kill().await.unwrap();
     let arguments = ["--timeout", "200ms", "lock", "run", "l", "--wait", "1s", "--", "true"];

@@ -16,8 +16,7 @@ use crate::{
 
 #[tokio::test]
 async fn a_command_gets_the_tokens_of_its_set_in_the_order_of_the_names() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(1).await;
     let job = r#"set -- $RINGFENCE_TOKENS; test $1 = $RINGFENCE_TOKEN || exit 9
         for name in a s b; do "$0" lock validate $name $1 || exit; shift; done"#;
     let program = ringfence_harness::binaries::cli().to_str().unwrap();
@@ -36,8 +35,7 @@ async fn a_command_gets_the_tokens_of_its_set_in_the_order_of_the_names() {
 
 #[tokio::test]
 async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(1).await;
     for command in ["lock run job", "once job"] {
         let line = format!("{command} --ttl 1h --max-hold 100ms -- sleep 600");
         let stopped = cli.fails(75, &words(&line)).await;
@@ -58,8 +56,7 @@ async fn a_job_at_its_limit_is_stopped_and_its_lock_is_free_after_that() {
 
 #[tokio::test]
 async fn a_child_that_outlives_the_command_is_named_as_the_cause_of_an_exceeded_limit() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(1).await;
     // The shell exits at once. Its child ignores TERM, and gets KILL only after the `--max-hold`
     // limit has passed.
     let run = words("lock run job --ttl 1h --max-hold 4s --grace 5s -- sh -c");

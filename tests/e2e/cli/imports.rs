@@ -38,8 +38,6 @@ async fn followed(there: &Cli, here: &Cli) {
 #[tokio::test]
 async fn keys_leases_and_locks_move_in_while_they_are_used() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(3).await);
-    old.level().await;
-    new.level().await;
     let (there, here) = (Cli::of(&old), Cli::of(&new));
     let etcd = Etcd::new(&old.endpoints());
     for number in 0..300 {
@@ -85,8 +83,6 @@ async fn keys_leases_and_locks_move_in_while_they_are_used() {
 #[tokio::test]
 async fn one_import_takes_over_from_another() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
-    old.level().await;
-    new.level().await;
     let (there, here) = (Cli::of(&old), Cli::of(&new));
     there.text(&["kv", "put", "app/a", "1"]).await;
     there.text(&["kv", "put", "other", "1"]).await;
@@ -104,7 +100,6 @@ async fn one_import_takes_over_from_another() {
 #[tokio::test]
 async fn an_import_reports_what_it_cannot_import() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
-    new.level().await;
     let (there, here) = (Cli::of(&old), Cli::of(&new));
     let (from, own) = (old.endpoints().join(","), new.endpoints().join(","));
     assert_eq!(here.fails(2, &["import", "etcd", "--from", &own]).await["error"], "USAGE");
@@ -134,8 +129,6 @@ async fn an_import_reports_what_it_cannot_import() {
 #[tokio::test]
 async fn users_and_roles_move_in_if_asked_without_passwords() {
     let (old, new) = (TestCluster::start(1).await, TestCluster::start(1).await);
-    old.level().await;
-    new.level().await;
     let (there, here) = (Cli::of(&old), Cli::of(&new));
     there.text(&["role", "put", "app", "--read", "app/*"]).await;
     there.text(&["user", "add", "web", "--role", "app", "--no-password"]).await;

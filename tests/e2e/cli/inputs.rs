@@ -66,8 +66,7 @@ async fn the_server_reports_its_data_directory_at_startup() {
 
 #[tokio::test]
 async fn transactions_and_values_from_files_and_pipes() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("txn.json");
     let txn = "{\"then\": [{\"put\": {\"key\": \"größe\", \"value\": \"1\"}}]}\r\n";
@@ -151,8 +150,7 @@ async fn a_backup_can_be_written_to_files_pipes_and_devices() {
 
 #[tokio::test]
 async fn deleting_a_prefix_leaves_the_locks_under_it() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     for key in ["app/a", "app/z", "apple", "app/0/deep"] {
         cli.text(&["kv", "put", key, "v"]).await;
     }

@@ -13,8 +13,7 @@ use crate::common::write_file;
 
 #[tokio::test]
 async fn keys_and_transactions() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     assert_eq!(cli.object(&["kv", "put", "a/1", "one"]).await["revision"], 2);
     cli.text(&["kv", "put", "a/2", "two"]).await;
     assert_eq!(cli.text(&["kv", "get", "a/1", "--raw"]).await, "one");
@@ -36,8 +35,7 @@ async fn keys_and_transactions() {
 
 #[tokio::test]
 async fn watching() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     cli.text(&["kv", "put", "w/a", "1"]).await;
     cli.text(&["kv", "put", "w/a", "2"]).await;
     let past = cli.objects(&["watch", "w/", "--from", "1", "--count", "2"]).await;
@@ -60,8 +58,7 @@ async fn watching() {
 
 #[tokio::test]
 async fn a_command_runs_while_the_lock_is_held() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(3).await;
     let run = |rest: &[&'static str]| [&["lock", "run", "l", "--"], rest].concat();
     let script = "test $RINGFENCE_LOCK = l && echo $RINGFENCE_TOKEN";
     let first: u64 = cli.text(&run(&["sh", "-c", script])).await.trim().parse().unwrap();
@@ -95,8 +92,7 @@ async fn a_command_runs_while_the_lock_is_held() {
 
 #[tokio::test]
 async fn a_command_whose_lock_is_lost_is_stopped() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     // The command ignores TERM, so only KILL ends it.
     let script = "trap '' TERM; echo '{\"token\":'$RINGFENCE_TOKEN',\"pid\":'$$'}'; while :; do sleep 1; done";
     let (mut child, mut lines) = cli.start(&["lock", "run", "l", "--grace", "100ms", "--", "sh", "-c", script]);
@@ -114,8 +110,7 @@ async fn a_command_whose_lock_is_lost_is_stopped() {
 
 #[tokio::test]
 async fn elections() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     assert_eq!(cli.run(&["elect", "leader", "e"]).await.status.code(), Some(3));
     let (mut observer, mut seen) = cli.start(&["elect", "observe", "e", "--count", "4"]);
     assert_eq!(next(&mut seen).await["leader"], Value::Null);
@@ -146,8 +141,7 @@ async fn elections() {
 
 #[tokio::test]
 async fn the_cluster() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(3).await;
     let status = cli.object(&["cluster", "status"]).await;
     let leader = status["leader"].as_u64().unwrap();
     let ids: BTreeSet<u64> =

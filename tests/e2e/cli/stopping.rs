@@ -33,8 +33,7 @@ fn is_running(pid: &str) -> bool {
 
 #[tokio::test]
 async fn a_signal_ends_work_that_has_left_the_commands_process_group() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let scripts = [
         format!("timeout 1h {WORK}; true"),
         format!("env -i timeout 1h {WORK}; true"),
@@ -86,8 +85,7 @@ async fn a_lost_share_is_stopped_while_standard_error_is_full() {
 
 #[tokio::test]
 async fn a_job_that_exits_with_0_after_a_signal_runs_again() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     // Install a HUP handler. Otherwise, if the test runs under `nohup`, its child processes would
     // inherit the setting to ignore HUP.
     let _handler = signal(SignalKind::hangup()).unwrap();

@@ -29,7 +29,6 @@ async fn login(auth: &mut AuthClient<Channel>, name: &str) -> String {
 #[tokio::test]
 async fn access_rules_are_enforced_as_in_etcd() {
     let cluster = TestCluster::start(1).await;
-    cluster.level().await;
     let endpoint = cluster.endpoints().remove(0);
     let mut auth = AuthClient::connect(endpoint.clone()).await.unwrap();
     let mut kv = KvClient::connect(endpoint).await.unwrap();

@@ -24,7 +24,6 @@ struct Calls {
 
 impl Calls {
     async fn of(cluster: &TestCluster) -> Self {
-        cluster.level().await;
         let endpoint = cluster.endpoints().remove(0);
         let kv = KvClient::connect(endpoint.clone()).await.unwrap();
         Self { kv, lease: LeaseClient::connect(endpoint).await.unwrap() }

@@ -32,7 +32,6 @@ async fn put(client: &mut KvClient<Channel>, key: &str, value: Vec<u8>) {
 }
 
 async fn fill(cluster: &TestCluster) {
-    cluster.level().await;
     for key in 0..KEYS {
         put(&mut client(cluster), &format!("k/{key:02}"), vec![b'v'; VALUE_BYTES]).await;
     }
@@ -84,7 +83,6 @@ async fn a_list_in_parts_shows_one_revision() {
 #[tokio::test]
 async fn ties_in_a_sorted_range_are_in_key_order() {
     let cluster = TestCluster::start(1).await;
-    cluster.level().await;
     let mut client = client(&cluster);
     for (key, value) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "1")] {
         put(&mut client, key, value.into()).await;

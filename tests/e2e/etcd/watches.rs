@@ -220,9 +220,7 @@ async fn a_client_that_needs_a_leader_is_told_when_there_is_none() {
     let request = with_header("hasleader", "true", UnboundedReceiverStream::new(receiver));
     let mut responses = within("a stream", client.watch(request)).await.unwrap().into_inner();
     assert!(within("the watch", responses.message()).await.unwrap().unwrap().created);
-    for other in cluster.ids().into_iter().filter(|id| *id != leader) {
-        cluster.node(other).kill().await.unwrap();
-    }
+    cluster.kill(cluster.others(leader)).await;
     let reported = within("the end of the watch", responses.message()).await.unwrap_err();
     assert_eq!((reported.code(), reported.message()), (tonic::Code::Unavailable, "etcdserver: no leader"));
 }

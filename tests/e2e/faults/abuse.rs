@@ -21,10 +21,8 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 #[tokio::test]
 async fn garbage_bytes_do_no_harm() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     node.put("k", "v").await.unwrap();
-    cluster.level().await;
     let before = node.status().await.unwrap();
     let settings = b"\0\0\0\x04\0\0\0\0\0";
     let monster = b"\xff\xff\xff\x01\x05\0\0\0\x01";
@@ -113,8 +111,7 @@ const RESIDENT_BYTES_MAX: u64 = 600 << 20;
 
 #[tokio::test]
 async fn watches_that_nobody_reads() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     let mut unread = Vec::new();
     for _ in 0..WATCHES {
         // Give each watch its own connection, so that one watch's unread bytes don't block another
@@ -195,8 +192,7 @@ fn open_files(cluster: &TestCluster) -> usize {
 async fn ten_thousand_connections_opened_and_dropped() {
     const CONNECTIONS: usize = 10_000;
     const AT_ONCE: usize = 200;
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     node.put("k", "v").await.unwrap();
     let before = open_files(&cluster);
     let address = cluster.node(1).client_address().to_owned();

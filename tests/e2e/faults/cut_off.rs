@@ -61,7 +61,7 @@ async fn a_leader_that_its_followers_cannot_call_hands_over() {
     let (cluster, firewalls) = behind_firewalls(TestCluster::steady(3)).await;
     let leader = cluster.leader().await;
     firewalls[leader as usize - 1].set(Rule::Closed);
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+    for id in cluster.others(leader) {
         until("a write through a follower", async || cluster.raw(id).put("k", "v").await).await;
     }
     readyz_says(&cluster, leader, "no leader").await;
@@ -73,9 +73,7 @@ async fn the_follower_of_a_leader_without_a_majority_is_not_ready() {
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     readyz_says(&cluster, follower, "ok\n").await;
     let majority: Vec<_> = cluster.ids().into_iter().filter(|id| ![leader, follower].contains(id)).collect();
-    for &id in &majority {
-        cluster.node(id).kill().await.unwrap();
-    }
+    cluster.kill(majority.clone()).await;
     readyz_says(&cluster, follower, "no leader").await;
     assert_eq!(refusal(cluster.raw(follower).put("k", "lost").await).1, "NO_LEADER");
 

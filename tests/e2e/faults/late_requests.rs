@@ -45,8 +45,7 @@ async fn a_paused_member_drops_the_writes_of_callers_that_have_left() {
 
 #[tokio::test]
 async fn a_copy_that_times_out_leaves_the_claim_to_the_copy_that_waits() {
-    let cluster = TestCluster::start(1).await;
-    let mut raw = cluster.raw(1);
+    let (_cluster, mut raw) = TestCluster::single().await;
     let [owner, waiter] = [raw.open(HOUR_MS).await.unwrap(), raw.open(HOUR_MS).await.unwrap()];
     for (name, attempt, queued) in [("unset", 0, false), ("reused", 1, false), ("queued", 1, true)] {
         let held = raw.try_lock(name, owner).await.unwrap();
@@ -63,8 +62,7 @@ async fn a_copy_that_times_out_leaves_the_claim_to_the_copy_that_waits() {
 
 #[tokio::test]
 async fn late_claims_and_releases_spare_the_next_hold() {
-    let cluster = TestCluster::start(1).await;
-    let mut raw = cluster.raw(1);
+    let (cluster, mut raw) = TestCluster::single().await;
     let session_id = raw.open(HOUR_MS).await.unwrap();
 
     let by_token = release("l", session_id, raw.try_lock("l", session_id).await.unwrap().token);
@@ -119,8 +117,7 @@ async fn a_late_write_with_a_request_id_or_a_revision_undoes_nothing() {
 
 #[tokio::test]
 async fn an_operators_unanswered_change_ends_with_its_member() {
-    let cluster = TestCluster::start(1).await;
-    let mut raw = cluster.raw(1);
+    let (cluster, mut raw) = TestCluster::single().await;
     let set = |permits| LockSetPermitsRequest { name: bytes("s"), permits };
     raw.lock.set_permits(set(1)).await.unwrap();
     cluster.node(1).pause().await.unwrap();

@@ -69,7 +69,7 @@ async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
     let mut client = cluster.raw(cluster.leader().await);
     let session = client.open(3_600_000).await.unwrap();
     let leader = cluster.leader().await;
-    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+    let others = cluster.others(leader);
     let (late, empty) = (others[0], others[1]);
     cluster.node(late).kill().await.unwrap();
     client.put("k", "acknowledged").await.unwrap();
@@ -104,9 +104,7 @@ async fn an_empty_disk_and_a_member_that_missed_a_write_are_no_majority() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_founded_when_all_founders_have_run() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(3).http());
-    for id in [1, 2] {
-        cluster.node(id).spawn().unwrap();
-    }
+    cluster.spawn([1, 2]);
     let cli = Cli::of(&cluster);
     for id in [1, 2] {
         readyz_says(&cluster, id, "member 3 ").await;
@@ -130,9 +128,7 @@ async fn a_cluster_is_founded_when_all_founders_have_run() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_operator_founds_a_cluster_without_a_member_that_comes_later() {
     let cluster = TestCluster::prepare(Cluster::builder().nodes(3).setting("found_without", "3"));
-    for id in [1, 2] {
-        cluster.node(id).spawn().unwrap();
-    }
+    cluster.spawn([1, 2]);
     let first = until("two to found the cluster", async || cluster.raw(1).put("a", "b").await).await;
     assert_ne!(first.header.unwrap().instance_id, 0, "the first write waits for the instance id");
     cluster.node(3).spawn().unwrap();
@@ -161,14 +157,10 @@ async fn a_replaced_disk_and_a_member_that_missed_a_write_are_no_majority() {
     cluster.node(3).kill().await.unwrap();
     until("a write without member 3", async || cluster.raw(1).put("k", "acknowledged").await).await;
 
-    for id in [1, 2] {
-        cluster.node(id).kill().await.unwrap();
-    }
+    cluster.kill([1, 2]).await;
     std::fs::rename(data, &newest).unwrap();
     std::fs::rename(&former, data).unwrap();
-    for id in [2, 3] {
-        cluster.node(id).spawn().unwrap();
-    }
+    cluster.spawn([2, 3]);
     cluster.until_waits_for(2, "disk that was replaced").await;
     assert!(cluster.raw(3).get("k").await.is_err(), "member 3 has no majority");
 

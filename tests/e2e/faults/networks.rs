@@ -31,7 +31,7 @@ async fn members_300_ms_apart_serve_and_elect_with_the_default_timeouts() {
     assert_eq!(health(&cluster, |report| is_far(report) && report["serves"] == true).await, Some(0));
     let leader = cluster.leader().await;
     cluster.node(leader).kill().await.unwrap();
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+    for id in cluster.others(leader) {
         serves(&cluster, id).await;
     }
 

@@ -122,8 +122,7 @@ async fn a_view_follows_a_rollback_and_keeps_its_last_good_value() {
 
 #[tokio::test]
 async fn restarts_and_concurrent_calls_are_no_rollback_but_a_wipe_is_noticed() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let mut state = client.watch(WatchOptions::key("k").snapshot()).await.unwrap();
     assert!(snapshot(&mut state).await.is_empty());
     for id in cluster.ids() {

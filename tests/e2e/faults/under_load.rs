@@ -107,7 +107,7 @@ async fn a_node_comes_back_after_its_log_was_purged() {
     // The stopped node can't report its last log index, but the leader's last index is an upper
     // bound for it.
     let has = cluster.raw(leader).status().await.unwrap().last_log_index;
-    for id in cluster.ids().into_iter().filter(|id| *id != late) {
+    for id in cluster.others(late) {
         cluster.until_status(id, &format!("a purge beyond entry {has}"), |status| status.purged_index > has).await;
     }
     load.progress(TURNS).await;

@@ -86,8 +86,7 @@ async fn a_member_without_tls_among_members_with_tls_is_reported() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_members_address_is_refused_and_the_id_stays_free() {
-    let mut cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (mut cluster, cli) = Cli::with_cluster(1).await;
     let (client, peer) = (cluster.node(1).client_address().to_owned(), cluster.node(1).peer_address().to_owned());
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
@@ -126,8 +125,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_was_added_with_wrong_addresses_is_added_again() {
-    let mut cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (mut cluster, cli) = Cli::with_cluster(1).await;
     let new = cluster.make_joining().unwrap();
     cluster.node(new).spawn().unwrap();
     let (client, peer) = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());

@@ -193,7 +193,6 @@ const REFUSED: &[(&str, &str, u16, &str)] = &[
 #[tokio::test]
 async fn invalid_requests_are_refused_and_change_nothing() {
     let (cluster, address) = one_member().await;
-    cluster.level().await;
     let revision = async || cluster.raw(1).status().await.unwrap().revision;
     let before = revision().await;
     for (request, body, code, reason) in REFUSED {

@@ -87,7 +87,6 @@ fn fields(row: &Value, names: &[&str]) -> Value {
 
 async fn start(nodes: usize) -> (TestCluster, Api) {
     let cluster = TestCluster::of(TestCluster::steady(nodes)).await;
-    cluster.level().await;
     let api = Api::of(&cluster, cluster.leader().await);
     (cluster, api)
 }

@@ -174,9 +174,7 @@ async fn a_watch_outlives_a_time_without_a_leader() {
     let id = line(&mut events, |line| line.starts_with("id:")).await.unwrap().replace("id:", "Last-Event-ID: ");
     drop(events);
     send(&address, "PUT /v1/kv/w/a", "1").await;
-    for other in cluster.ids().into_iter().filter(|other| *other != left) {
-        cluster.node(other).kill().await.unwrap();
-    }
+    cluster.kill(cluster.others(left)).await;
     let again = async |path: &str| send(&address, &format!("GET {path}\n{id}\nAccept: text/event-stream"), "").await;
     until("the member to have no leader", async || {
         let answer = send(&address, "GET /v1/kv/w/?watch", "").await;

@@ -24,8 +24,7 @@ use super::lock_sets::queue_has;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_contended_lock_has_one_holder_and_growing_tokens() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(3).await;
     let inside = Arc::new(AtomicBool::new(false));
     let contenders: Vec<_> = (0..8)
         .map(|_| {
@@ -61,8 +60,7 @@ async fn a_contended_lock_has_one_holder_and_growing_tokens() {
 
 #[tokio::test]
 async fn two_acquisitions_of_one_session_exclude_each_other() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let session = client.open_session(SessionOptions::new()).await.unwrap();
     let first = client.lock("l").session(&session).acquire().await.unwrap();
     let second = client.lock("l").session(&session).try_acquire().await;
@@ -80,8 +78,7 @@ async fn two_acquisitions_of_one_session_exclude_each_other() {
 
 #[tokio::test]
 async fn shared_locks_and_semaphores() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let readers =
         [client.lock("s").shared().acquire().await.unwrap(), client.lock("s").shared().acquire().await.unwrap()];
     assert!(matches!(client.lock("s").try_acquire().await, Err(Error::LockHeld { .. })));
@@ -106,8 +103,7 @@ async fn shared_locks_and_semaphores() {
 
 #[tokio::test]
 async fn a_guard_learns_that_it_lost_its_lock() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let mut raw = cluster.raw(cluster.follower().await);
 
     let guard = client.lock("l").acquire().await.unwrap();
@@ -134,8 +130,7 @@ async fn a_guard_learns_that_it_lost_its_lock() {
 
 #[tokio::test]
 async fn a_session_binds_keys_and_writes_once() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(3).await;
     let session = client.open_session(SessionOptions::new().ttl(Duration::from_secs(30)).owner("me")).await.unwrap();
     client.kv().put_with("alive", "x", PutOptions::new().bind(&session)).await.unwrap();
     for index in 0..100 {
@@ -152,8 +147,7 @@ async fn a_session_binds_keys_and_writes_once() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_is_renewed_on_request() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let open = async |ttl| client.open_session(SessionOptions::new().ttl(ttl)).await.unwrap();
     let (session, other) = (open(Duration::from_secs(60)).await, open(Duration::from_secs(30)).await);
     // Wait much longer than the interval over which members batch renewals, so that a renewal
@@ -179,8 +173,7 @@ async fn a_session_is_renewed_on_request() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_survives_a_node_and_moves_when_its_session_ends() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let latch = |value: &str| client.latch("e").value(value).ttl(Duration::from_secs(30)).start();
     let (ann, bob) = (latch("ann"), latch("bob"));
     let (token, ann_leads) = within("somebody to lead", async {
@@ -221,8 +214,7 @@ async fn leadership_survives_a_node_and_moves_when_its_session_ends() {
 
 #[tokio::test]
 async fn an_election_is_observed() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let mut observer = client.election("e").observe();
     let mut next = async || within("an observation", observer.next()).await.unwrap().unwrap().leader;
     assert_eq!(next().await, None);
@@ -248,8 +240,7 @@ async fn events(watcher: &mut Watcher, count: usize) -> Vec<(u64, String)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_watcher_resumes_over_restarts_of_every_node() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let mut watcher = client.watch(WatchOptions::prefix("w/")).await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(Duration::from_secs(30))).await.unwrap();
     let mut written = Vec::new();
@@ -283,8 +274,7 @@ async fn a_watcher_resumes_over_restarts_of_every_node() {
 
 #[tokio::test]
 async fn errors_say_what_the_caller_can_do() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let put = client.kv().put("k".repeat(5000), "").await;
     assert!(matches!(&put, Err(Error::Refused { reason, .. }) if reason == "LIMIT_EXCEEDED"), "{put:?}");
     for value in ["1", "2", "3"] {
@@ -309,8 +299,7 @@ async fn errors_say_what_the_caller_can_do() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_wait_goes_on_through_an_outage() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let ttl = Duration::from_secs(3);
     let holder = client.lock("l").ttl(ttl).acquire().await.unwrap();
     let endless = tokio::spawn(client.lock("l").ttl(ttl).acquire());
@@ -330,8 +319,7 @@ async fn a_wait_goes_on_through_an_outage() {
 
 #[tokio::test]
 async fn a_run_is_remembered_by_the_clusters_clock() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let guard = client.lock("r").acquire().await.unwrap();
     let misnamed = client.once("other").begin(&guard).await;
     assert!(matches!(misnamed, Err(Error::InvalidArgument { .. })), "{misnamed:?}");

@@ -28,8 +28,7 @@ fn resign(session_id: u64, token: u64) -> ElectionResignRequest {
 
 #[tokio::test]
 async fn an_election_has_a_leader_or_says_that_it_has_none() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let (ann, bob) = (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap());
     let observe = ElectionObserveRequest { name: bytes("e") };
     let mut observer = node.election.observe(observe).await.unwrap().into_inner();

@@ -19,8 +19,7 @@ fn keys(response: &RangeResponse) -> Vec<String> {
 
 #[tokio::test]
 async fn keys_are_written_read_and_remembered() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let first = node.put("a/1", "one").await.unwrap().header.unwrap();
     assert_eq!((first.revision, first.node_id), (2, 1));
     assert_ne!(first.cluster_id, 0);
@@ -34,8 +33,7 @@ async fn keys_are_written_read_and_remembered() {
 
 #[tokio::test]
 async fn ranges_are_read_in_many_ways() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for (key, value) in [("a/1", "one"), ("a/2", "two"), ("a/2/deep", "x"), ("b", "bee"), ("a/1", "uno")] {
         node.put(key, value).await.unwrap();
     }
@@ -67,8 +65,7 @@ async fn ranges_are_read_in_many_ways() {
 
 #[tokio::test]
 async fn deletions_history_and_compaction() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for value in ["one", "two", "three"] {
         node.put("k", value).await.unwrap();
     }
@@ -99,8 +96,7 @@ async fn deletions_history_and_compaction() {
 
 #[tokio::test]
 async fn transactions() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     node.put("k", "1").await.unwrap();
     let txn = |expected: &str| TxnRequest {
         compare: vec![Compare {
@@ -131,8 +127,7 @@ async fn transactions() {
 
 #[tokio::test]
 async fn sequential_keys_never_repeat() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let next = |node: &Raw| {
         let mut kv = node.kv.clone();
         async move { text(&kv.put(PutRequest { sequential: true, ..put("q/", "") }).await.unwrap().into_inner().key) }
@@ -146,8 +141,7 @@ async fn sequential_keys_never_repeat() {
 
 #[tokio::test]
 async fn a_numbered_write_has_one_effect() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let session_id = node.open(60_000).await.unwrap();
     let once = PutRequest { request_id: Some(RequestId { session_id, sequence: 1 }), ..put("once", "x") };
     let first = node.kv.put(once.clone()).await.unwrap().into_inner();
@@ -162,8 +156,7 @@ async fn a_numbered_write_has_one_effect() {
 
 #[tokio::test]
 async fn the_ranges_of_a_transaction_fit_into_its_answer_together() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for first in (0..5000).step_by(125) {
         let put = |index: usize| then(txn_op::Op::Put(put(&format!("r/{index:04}"), "x")));
         let then = (first..first + 125).map(put).collect();

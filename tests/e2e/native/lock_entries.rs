@@ -46,7 +46,6 @@ async fn cost<T>(cluster: &TestCluster, kind: &str, take: impl AsyncFn(&str) -> 
 #[tokio::test]
 async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).http()).await;
-    cluster.level().await;
     let (client, address) = (cluster.client().await, cluster.node(1).client_address().to_string());
 
     let etcd = async |name: &str| {
@@ -101,8 +100,7 @@ async fn a_lock_with_a_session_of_its_own_costs_one_entry() {
 
 #[tokio::test]
 async fn a_command_that_gets_no_lock_leaves_no_session() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let (_owner, mut lines) = cli.start(&["lock", "acquire", "l", "--ttl", "1h"]);
     next(&mut lines).await;
     // On a busy machine a session may be left to expire, so retry until an attempt leaves no

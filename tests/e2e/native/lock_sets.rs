@@ -33,7 +33,6 @@ pub async fn queue_has(cluster: &TestCluster, name: &str, owners: u64, waiters: 
 async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_deadlock() {
     const TURNS: usize = 5;
     let cluster = TestCluster::of(TestCluster::steady(3)).await;
-    cluster.level().await;
     let client = cluster.client().await;
     // For each name: whether it is in use, and its last token.
     let seen = Mutex::new(BTreeMap::<String, (bool, u64)>::new());
@@ -68,8 +67,7 @@ async fn sets_in_any_order_share_their_names_with_single_locks_and_etcd_without_
 
 #[tokio::test]
 async fn a_waiting_set_keeps_its_places_when_its_member_is_killed() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.unwrap();
     let set = tokio::spawn(client.lock_all(["a", "b"]).session(&session).acquire());
@@ -88,8 +86,7 @@ async fn a_waiting_set_keeps_its_places_when_its_member_is_killed() {
 
 #[tokio::test]
 async fn a_refused_set_leaves_no_claims_and_a_forced_release_keeps_the_rest() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let owner = client.lock("b").ttl(TTL).acquire().await.unwrap();
     let session = client.open_session(SessionOptions::new().ttl(TTL)).await.unwrap();
     for set in [client.lock_all(["a", "b"]).ttl(TTL), client.lock_all(["a", "b"]).session(&session)] {

@@ -16,8 +16,7 @@ async fn two(node: &mut Raw) -> (u64, u64) {
 
 #[tokio::test]
 async fn claims_queue_and_are_granted_in_order() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let (ann, bob) = two(&mut node).await;
     let held = node.try_lock("l", ann).await.unwrap();
     assert!(held.owner && held.token > 0 && text(&held.key).starts_with("l/"));
@@ -49,8 +48,7 @@ async fn claims_queue_and_are_granted_in_order() {
 
 #[tokio::test]
 async fn a_wait_that_is_over_leaves_nothing_behind() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let (ann, bob) = two(&mut node).await;
     let held = node.try_lock("l", ann).await.unwrap();
     let wait = LockAcquireRequest { wait_ms: 50, ..acquire("l", bob) };
@@ -80,8 +78,7 @@ async fn a_wait_that_is_over_leaves_nothing_behind() {
 
 #[tokio::test]
 async fn locks_are_shared_and_counted() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let mut sessions = Vec::new();
     for _ in 0..3 {
         sessions.push(node.open(60_000).await.unwrap());
@@ -106,8 +103,7 @@ async fn locks_are_shared_and_counted() {
 
 #[tokio::test]
 async fn claims_with_large_values_are_listed_as_far_as_they_fit() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let session_id = node.open(60_000).await.unwrap();
     let value = bytes(&"x".repeat(64 << 10));
     let claim = |name: &str, suffix: String, mode: LockMode| LockTryAcquireRequest {

@@ -63,8 +63,7 @@ async fn the_rust_examples_run() {
     for example in examples {
         assert!(words(include_str!("manual.rs")).contains(&words(example)), "this file lacks {example}");
     }
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     longest_hold(&client).await.unwrap();
     several_locks(&client).await.unwrap();
     find_owner(&client).await.unwrap();

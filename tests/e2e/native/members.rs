@@ -64,9 +64,7 @@ async fn the_feature_level_is_raised_when_all_members_answer() {
     // The level is replicated state: it survives a restart of all members, even before a leader
     // could raise it again.
     cluster.kill_all().await.unwrap();
-    for id in [1, 2] {
-        cluster.node(id).spawn().unwrap();
-    }
+    cluster.spawn([1, 2]);
     cluster.until_status(1, "the level to be back with two", |status| status.cluster_level == status.level).await;
 }
 

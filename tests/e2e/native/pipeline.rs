@@ -182,8 +182,7 @@ fn status(answer: Answer) -> Status {
 /// Starts a node. Returns the cluster, a client, a claim that holds the lock `l`, and a second
 /// session that can wait for `l`.
 async fn held() -> (TestCluster, Raw, Claim, u64) {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     let (ann, bob) = (node.open(600_000).await.unwrap(), node.open(600_000).await.unwrap());
     let claim = node.try_lock("l", ann).await.unwrap();
     (cluster, node, claim, bob)
@@ -191,7 +190,6 @@ async fn held() -> (TestCluster, Raw, Claim, u64) {
 
 async fn pipelined_calls_get_the_same_answers_as_unary_calls(way: Way) {
     let (cluster, mut node, held, bob) = held().await;
-    cluster.level().await;
     let mut calls = Calls::open(way, &cluster).await;
     calls.send((1..=500).map(|id| call(id, Call::Put(put(&format!("k/{id}"), &id.to_string()))))).await;
     for id in (1..=500).rev() {
@@ -340,8 +338,7 @@ async fn calls_over_the_limit_are_refused_until_one_is_cancelled(way: Way) {
 }
 
 async fn large_answers_and_unknown_calls_are_redirected_to_grpc(way: Way) {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     node.put("large", &"v".repeat(64 << 10)).await.unwrap();
     node.put("small", &"v".repeat(60 << 10)).await.unwrap();
     let mut calls = Calls::open(way, &cluster).await;

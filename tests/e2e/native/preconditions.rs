@@ -12,8 +12,7 @@ use tonic::{Code, Response};
 
 #[tokio::test]
 async fn sessions_that_are_not_alive() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let expired = node.open(500).await.unwrap();
     let read = async || node.session.list(SessionListRequest::default()).await.unwrap().into_inner();
     poll("the session to expire", read, |list| list.sessions.is_empty()).await;
@@ -40,8 +39,7 @@ async fn sessions_that_are_not_alive() {
 
 #[tokio::test]
 async fn tokens_that_are_stale_or_foreign() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let (ann, bob) = (node.open(60_000).await.unwrap(), node.open(60_000).await.unwrap());
     let stale = node.try_lock("l", ann).await.unwrap().token;
     let release = |session_id, token| release("l", session_id, token);
@@ -76,8 +74,7 @@ async fn tokens_that_are_stale_or_foreign() {
 
 #[tokio::test]
 async fn revisions_that_are_gone_or_not_yet_there() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for value in ["1", "2", "3"] {
         node.put("k", value).await.unwrap();
     }

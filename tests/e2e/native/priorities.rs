@@ -25,8 +25,7 @@ async fn waiters_are(client: &Client, priorities: &[Option<u16>]) {
 
 #[tokio::test]
 async fn the_best_candidate_takes_over_with_a_higher_token_although_a_member_is_killed() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let latch = |priority| client.latch("e").priority(priority).ttl(TTL).start();
     let low = latch(1);
     let first = within("a leader", low.wait_for_leadership()).await.unwrap();
@@ -49,8 +48,7 @@ async fn the_best_candidate_takes_over_with_a_higher_token_although_a_member_is_
 
 #[tokio::test]
 async fn a_candidate_without_a_priority_keeps_its_place() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let leader = client.lock("e").priority(1).ttl(TTL).acquire().await.unwrap();
     let plain = tokio::spawn(client.lock("e").ttl(TTL).acquire());
     queue_has(&cluster, "e", 1, 1).await;

@@ -13,10 +13,8 @@ use crate::faults::abuse::Verbatim;
 
 #[tokio::test]
 async fn oversized_or_malformed_requests_are_not_even_proposed() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     node.put("k", "v").await.unwrap();
-    cluster.level().await;
     let before = node.status().await.unwrap();
 
     let long_key = "k".repeat(4097);
@@ -95,8 +93,7 @@ async fn ranges(node: &mut Raw) {
 
 #[tokio::test]
 async fn invalid_names_and_claims() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let session_id = node.open(60_000).await.unwrap();
     let before = everything(&mut node).await;
     let names: [&[u8]; 6] = [b"", b"a\nb", b"a\0", b"\x7f", b"\xff\xfe", "a\u{85}".as_bytes()];

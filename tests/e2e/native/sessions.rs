@@ -10,8 +10,7 @@ use tonic::Code;
 
 #[tokio::test]
 async fn renewal_keeps_a_session_alive_and_expiry_deletes_its_keys() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let id = node.open(60_000).await.unwrap();
     // The short TTL must still outlast two disk syncs: one to open the session, and one for the
     // first put.
@@ -46,8 +45,7 @@ async fn renewal_keeps_a_session_alive_and_expiry_deletes_its_keys() {
 
 #[tokio::test]
 async fn sessions_are_described_listed_and_closed() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let id = node.open(60_000).await.unwrap();
     let bound = PutRequest { session_id: id, ..put(&format!("bound/{id}"), "") };
     node.kv.put(bound).await.unwrap();

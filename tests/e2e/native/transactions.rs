@@ -14,19 +14,13 @@ use super::lock_sets::queue_has;
 
 const LEVEL: &str = "the cluster has feature level 2";
 
-async fn cluster() -> TestCluster {
-    let cluster = TestCluster::start(1).await;
-    cluster.level().await;
-    cluster
-}
-
 fn keys(range: &RangeResult) -> Vec<&str> {
     range.kvs.iter().map(|kv| std::str::from_utf8(&kv.key).unwrap()).collect()
 }
 
 #[tokio::test]
 async fn a_nested_transaction_compares_the_state_before_the_outer_one() {
-    let cluster = cluster().await;
+    let cluster = TestCluster::start(1).await;
     let kv = cluster.client().await.kv();
     let create = Txn::new()
         .when(Compare::absent("jobs/").each_with_prefix())
@@ -54,7 +48,7 @@ async fn a_nested_transaction_compares_the_state_before_the_outer_one() {
 
 #[tokio::test]
 async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
-    let cluster = cluster().await;
+    let cluster = TestCluster::start(1).await;
     let kv = cluster.client().await.kv();
     let mut revisions = Vec::new();
     for (key, value) in [("a", "3"), ("b", "1"), ("c", "2"), ("a", "4")] {
@@ -78,8 +72,7 @@ async fn ranges_are_sorted_and_filtered_and_begin_anywhere() {
 
 #[tokio::test]
 async fn a_key_moves_to_another_session_and_keeps_its_value() {
-    let cluster = cluster().await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let (one, other) = (
         client.open_session(SessionOptions::new()).await.unwrap(),
         client.open_session(SessionOptions::new()).await.unwrap(),
@@ -108,8 +101,7 @@ async fn a_key_moves_to_another_session_and_keeps_its_value() {
 
 #[tokio::test]
 async fn a_semaphore_grows_and_shrinks_while_it_is_held() {
-    let cluster = cluster().await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let cli = Cli::of(&cluster);
     let claim = || client.lock("pool").permits(1).ttl(Duration::from_secs(600));
     let first = claim().acquire().await.unwrap();

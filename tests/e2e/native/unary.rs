@@ -15,7 +15,6 @@ use tonic_types::StatusExt;
 
 async fn one_member() -> (TestCluster, Channel) {
     let cluster = TestCluster::start(1).await;
-    cluster.level().await;
     let channel = Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect().await.unwrap();
     (cluster, channel)
 }

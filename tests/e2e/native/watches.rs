@@ -107,8 +107,7 @@ async fn delete(node: &mut Raw, key: &str) {
 
 #[tokio::test]
 async fn from_now_and_from_the_past() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for (key, value) in [("w/a", "1"), ("other", "2"), ("w/b", "3")] {
         node.put(key, value).await.unwrap();
     }
@@ -134,8 +133,7 @@ async fn from_now_and_from_the_past() {
 
 #[tokio::test]
 async fn a_revision_is_never_split() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     let op = |index: usize| TxnOp { op: Some(txn_op::Op::Put(put(&format!("w/{index:03}"), "x"))) };
     let then = (0..100).map(op).collect();
@@ -147,8 +145,7 @@ async fn a_revision_is_never_split() {
 
 #[tokio::test]
 async fn a_snapshot_and_what_follows_it() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for (key, value) in [("w/a", "1"), ("w/a", "2"), ("w/b", "3"), ("x", "4")] {
         node.put(key, value).await.unwrap();
     }
@@ -170,8 +167,7 @@ async fn a_snapshot_and_what_follows_it() {
 
 #[tokio::test]
 async fn filters_and_previous_versions() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let mut stream = Stream::with(&mut node, WatchCreate { no_put: true, prev_kv: true, ..watch(1, "w/", 0) }).await;
     node.put("w/a", "1").await.unwrap();
     delete(&mut node, "w/a").await;
@@ -186,8 +182,7 @@ async fn filters_and_previous_versions() {
 
 #[tokio::test]
 async fn progress_and_cancelling() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     node.put("elsewhere", "x").await.unwrap();
     stream.send(Request::Progress(WatchProgressRequest {})).await;
@@ -208,8 +203,7 @@ async fn progress_and_cancelling() {
 
 #[tokio::test]
 async fn a_watch_reports_why_it_cannot_run() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     for value in ["1", "2", "3"] {
         node.put("w/a", value).await.unwrap();
     }
@@ -285,8 +279,7 @@ async fn delete_long_keys(node: &mut Raw) -> u64 {
 
 #[tokio::test]
 async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let in_parts = WatchCreate { fragment: true, prev_kv: true, ..watch(1, "w/", 0) };
     let mut live = Stream::with(&mut node, WatchCreate { no_put: true, ..in_parts.clone() }).await;
     let revision = delete_long_keys(&mut node).await;
@@ -315,8 +308,7 @@ async fn a_large_revision_comes_in_parts_if_the_watch_accepts_parts() {
 
 #[tokio::test]
 async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let deletions = WatchCreate { no_put: true, ..watch(1, "w/", 0) };
     let mut plain = Stream::with(&mut node, deletions.clone()).await;
     let mut with_snapshot = Stream::with(&mut node, WatchCreate { snapshot: true, ..deletions }).await;
@@ -342,8 +334,7 @@ async fn a_watch_without_parts_learns_that_a_revision_is_too_large() {
 
 #[tokio::test]
 async fn previous_versions_are_dropped_before_events_are() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let mut stream = Stream::with(&mut node, WatchCreate { prev_kv: true, ..watch(1, "w/", 3) }).await;
     let large = "x".repeat(1 << 20);
     for _ in 0..2 {
@@ -378,8 +369,7 @@ async fn our_client_delivers_large_revisions_whole() {
 #[tokio::test]
 async fn many_calls_that_time_out_together_do_not_break_a_watch() {
     const CALLS: usize = 500;
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     let mut stream = Stream::with(&mut node, watch(1, "w/", 0)).await;
     cluster.node(1).pause().await.unwrap();
     let call = |mut node: Raw| async move { node.get("w/a").await };

@@ -152,8 +152,7 @@ async fn a_restored_member_starts_with_the_settings_of_its_restore() {
 
 #[tokio::test]
 async fn a_damaged_or_truncated_backup_is_refused() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     for n in 0..50 {
         node.put(&format!("k{n}"), &"v".repeat(1000)).await.unwrap();
     }
@@ -215,8 +214,7 @@ async fn existing_files_and_data_are_not_replaced() {
 
 #[tokio::test]
 async fn a_member_streams_two_backups_at_a_time() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     // Write more than fits into the buffers of a client that doesn't read.
     let mut noise = 1_u64;
     for n in 0..24 {

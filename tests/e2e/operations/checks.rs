@@ -61,8 +61,7 @@ fn position(bytes: &[u8], what: &[u8]) -> usize {
 
 #[tokio::test]
 async fn damage_in_the_middle_of_a_long_log_is_named_by_the_check_the_server_and_a_restore() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     node.put("early", MARK).await.unwrap();
     for n in 0..8 {
         node.put(&format!("k{n}"), &"v".repeat(500_000)).await.unwrap();

@@ -45,10 +45,8 @@ async fn ready() -> (TestCluster, u64) {
 #[tokio::test]
 async fn a_leader_is_ready_while_it_has_a_majority() {
     let (cluster, leader) = ready().await;
-    let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
-    for id in &others {
-        cluster.node(*id).kill().await.unwrap();
-    }
+    let others = cluster.others(leader);
+    cluster.kill(others.clone()).await;
     without_a_leader(&cluster, leader).await;
     for id in others {
         cluster.revive(id).await;
@@ -277,9 +275,7 @@ async fn a_member_without_a_leader_is_unhealthy_and_alive() {
     let (cluster, leader) = ready().await;
     let healthy = (200, r#"{"health":"true","reason":""}"#.to_owned());
     assert_eq!(ask_etcd(&cluster, leader, "/health").await, healthy);
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
-        cluster.node(id).kill().await.unwrap();
-    }
+    cluster.kill(cluster.others(leader)).await;
     let unhealthy = (503, r#"{"health":"false","reason":"RAFT NO LEADER"}"#.to_owned());
     poll("no leader", async || ask_etcd(&cluster, leader, "/health").await, |answer| *answer == unhealthy).await;
     // The liveness probe must still pass, or a supervisor would restart this member.
@@ -300,9 +296,7 @@ async fn livez_and_readyz_run_the_checks_of_etcd() {
     assert_eq!(asked("/readyz?verbose&exclude=data_corruption").await, (200, format!("{}ok\n", lines[1..].concat())));
     assert_eq!(asked("/livez/linearizable_read").await.0, 404);
 
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
-        cluster.node(id).kill().await.unwrap();
-    }
+    cluster.kill(cluster.others(leader)).await;
     let (_, reasons) = poll("the last member not to be ready", async || asked("/readyz").await, |it| it.0 == 503).await;
     assert!(reasons.contains("[+]serializable_read ok\n[-]linearizable_read failed: "), "{reasons}");
     assert_eq!(asked("/livez").await, well);

@@ -35,9 +35,7 @@ async fn a_sole_survivor_is_rescued_in_each_way() {
     let cluster = TestCluster::start(3).await;
     until("a write", async || cluster.raw(1).put("k", "acknowledged").await).await;
     until("member 1 to have it", async || cluster.raw(1).get("k").await).await;
-    for id in [2, 3] {
-        cluster.node(id).kill().await.unwrap();
-    }
+    cluster.kill([2, 3]).await;
     let place = tempfile::tempdir().unwrap();
     let (backup, snapshot) = (place.path().join("backup"), place.path().join("snapshot"));
     let cli = Cli::plain(cluster.node(1).client_address());

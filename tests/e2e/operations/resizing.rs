@@ -69,7 +69,7 @@ async fn a_fourth_joins_and_two_of_the_founders_leave() {
     let mut old = cluster.raw(leader);
     old.cluster.remove(ClusterRemoveRequest { node_id: leader, force: false }).await.unwrap();
     load.progress(TURNS).await;
-    let ids: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+    let ids = cluster.others(leader);
     let next = cluster.until_status(ids[0], "another leader", |status| ids.contains(&status.leader)).await.leader;
     cluster.until_status(leader, "the old leader to step down", |status| status.leader != leader).await;
     let members = cluster.raw(next).cluster.members(ClusterMembersRequest::default()).await.unwrap().into_inner();
@@ -270,8 +270,7 @@ async fn changes_that_are_refused() {
 
 #[tokio::test]
 async fn the_last_voter_stays() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (_cluster, mut node) = TestCluster::single().await;
     let removed = node.cluster.remove(ClusterRemoveRequest { node_id: 1, force: true }).await;
     refused("the last voter", removed, Code::FailedPrecondition, "LAST_VOTER");
     node.put("k", "v").await.unwrap();

@@ -44,9 +44,7 @@ async fn members_that_start_together_or_in_turn_form_one_cluster() {
     source.raw(1).put("config/colour", "green").await.unwrap();
     save_as_etcdctl(&source, &snapshot).await;
     let together = restored([snapshot.to_str().unwrap(); 3]).await;
-    for id in together.ids() {
-        together.node(id).spawn().unwrap();
-    }
+    together.spawn(together.ids());
     assert_one_cluster(&together).await;
     drop((source, together));
 

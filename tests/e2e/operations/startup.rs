@@ -122,8 +122,7 @@ fn positions(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
 
 #[tokio::test]
 async fn a_log_record_that_was_damaged() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     let marked = "this value is easily recognised on the disk";
     for index in 0..20 {
         node.put(&format!("k{index}"), &format!("{marked} {index:02}")).await.unwrap();

@@ -14,8 +14,7 @@ use crate::faults::abuse::watch;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_with_open_streams_stops_and_keeps_its_data() {
-    let cluster = TestCluster::start(1).await;
-    let mut node = cluster.raw(1);
+    let (cluster, mut node) = TestCluster::single().await;
     node.put("k", "v").await.unwrap();
     let session_id = node.open(86_400_000).await.unwrap();
     let held = node.try_lock("l", session_id).await.unwrap();
@@ -63,8 +62,7 @@ async fn a_server_with_open_streams_stops_and_keeps_its_data() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_a_server_that_stops_go_on_elsewhere() {
-    let cluster = TestCluster::start(3).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(3).await;
     let session = client.open_session(SessionOptions::new().ttl(std::time::Duration::from_secs(60))).await.unwrap();
     let guard = client.lock("l").session(&session).acquire().await.unwrap();
     let mut watcher = client.watch(WatchOptions::prefix("w/")).await.unwrap();
@@ -89,7 +87,7 @@ async fn a_second_signal_ends_a_server_at_once() {
     let leader = cluster.leader().await;
     cluster.raw(leader).put("k", "v").await.unwrap();
     // No member can take over the leadership, so a graceful stop takes a while.
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+    for id in cluster.others(leader) {
         cluster.node(id).pause().await.unwrap();
     }
     // Both signals are pending when the process resumes, so the graceful stop can't finish before
@@ -103,7 +101,7 @@ async fn a_second_signal_ends_a_server_at_once() {
     node.resume().await.unwrap();
     node.ended(PATIENCE).await.unwrap();
     assert_eq!(node.exit_code(), Some(1), "{}", node.log_tail(20));
-    for id in cluster.ids().into_iter().filter(|id| *id != leader) {
+    for id in cluster.others(leader) {
         cluster.node(id).resume().await.unwrap();
     }
     cluster.revive(leader).await;

@@ -81,14 +81,11 @@ async fn trailers_foreign_websockets_and_inner_addresses_do_not_pass() {
 
 #[tokio::test]
 async fn health_shows_a_lost_majority_and_fails_before_the_port_closes() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(3).await;
     route(&cli, &format!("all --path / --to shop/web --at {} --consumer-per-minute 9", echo().await)).await;
     let gateway = Gateway::start(&cli, &["--drain", "10m"]).await;
     assert_eq!(gateway.ask("GET /", &[]).await.code, 200);
-    for node in [2, 3] {
-        cluster.node(node).kill().await.unwrap();
-    }
+    cluster.kill([2, 3]).await;
     let ((), answer) = tokio::join!(gateway.reports("has no majority"), gateway.ask("GET /", &[]));
     assert_eq!(answer.code, 200);
     gateway.reports("counts consumers' requests only locally").await;

@@ -224,8 +224,7 @@ async fn neither_a_replaced_response_nor_an_own_error_is_cached() {
 
 #[tokio::test]
 async fn a_consumers_limit_holds_through_a_change_of_leader() {
-    let cluster = TestCluster::start(3).await;
-    let cli = Cli::of(&cluster);
+    let (cluster, cli) = Cli::with_cluster(3).await;
     route(&cli, &format!("all --path / --to shop/web --at {} --consumer-per-minute 1", echo().await)).await;
     let gateways = join_all([(); 2].map(|()| Gateway::start(&cli, &["--behind-proxy"]))).await;
     let code = async |gateway: usize, consumer: u8| {

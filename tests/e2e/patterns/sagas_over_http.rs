@@ -45,7 +45,6 @@ impl Shop {
 
     pub async fn of(cluster: TestCluster, file: &str) -> Self {
         let place = tempfile::tempdir().unwrap();
-        cluster.level().await;
         let shop = Self { cli: Cli::of(&cluster), cluster, place };
         shop.save(file);
         shop

@@ -64,8 +64,7 @@ async fn shares_are_even_as_owners_come_leave_and_die() {
 
 #[tokio::test]
 async fn work_is_dropped_with_its_lock_or_lease_and_restarts_after_a_panic() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     let ((begins, mut begun), calls) = (mpsc::unbounded_channel(), AtomicU32::new(0));
     let _worker = Shards::of(&client, "reports", 1).ttl(Duration::from_secs(3)).run(move |share| {
         assert!(calls.fetch_add(1, SeqCst) > 0, "the first call panics on purpose");
@@ -91,8 +90,7 @@ async fn work_is_dropped_with_its_lock_or_lease_and_restarts_after_a_panic() {
 
 #[tokio::test]
 async fn bad_names_and_numbers_are_refused_and_stubborn_work_is_dropped() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let run = |name, count| Shards::of(&client, name, count).grace(Duration::from_millis(50)).run(|_| pending());
     let stubborn = run("reports", 4);
     even(&client, 1).await;

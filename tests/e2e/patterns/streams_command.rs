@@ -96,8 +96,7 @@ async fn a_consumer_waits_out_an_outage_and_gets_a_parked_event_again() {
 
 #[tokio::test]
 async fn a_consumer_keeps_to_its_stream_and_operators_see_move_and_remove_it() {
-    let cluster = TestCluster::start(1).await;
-    let cli = Cli::of(&cluster);
+    let (_cluster, cli) = Cli::with_cluster(1).await;
     let one = async |line: &str| cli.object(&words(&format!("stream {line}"))).await;
     let fails =
         async |code, line: &str| cli.fails(code, &words(&format!("stream {line}"))).await["message"].to_string();

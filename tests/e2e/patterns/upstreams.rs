@@ -51,8 +51,7 @@ async fn calls(upstream: &Upstream, count: usize, succeed: bool) -> BTreeMap<Str
 
 #[tokio::test]
 async fn calls_go_evenly_to_ready_instances_and_prefer_their_zone() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let (bank, near) = (Upstream::to(&client, NAME).start(), Upstream::to(&client, NAME).zone("west").start());
     let starting = Service::new(&client, NAME, "c:1").register();
     starting.published().await.unwrap();
@@ -79,8 +78,7 @@ async fn calls_go_evenly_to_ready_instances_and_prefer_their_zone() {
 
 #[tokio::test]
 async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let (bank, lock) = (Upstream::to(&client, NAME).start(), format!("{NAME}~service"));
     bank.ready().await.unwrap();
     for record in [
@@ -111,7 +109,6 @@ async fn an_instance_repairs_its_claim_and_a_vanished_one_is_a_last_resort() {
 #[tokio::test]
 async fn a_majority_opens_the_fleets_breaker_and_a_probe_closes_it_in_a_full_state() {
     let cluster = TestCluster::of(Cluster::builder().nodes(1).setting("state_bytes_max", 4 << 20)).await;
-    cluster.level().await;
     let client = cluster.client().await;
     let fleet = [(); 3].map(|()| fixed(&client).breaker(0.5).open_for(Duration::from_millis(200)).start());
     let status = async || Upstream::status(&client, NAME).await.unwrap();
@@ -147,9 +144,7 @@ async fn a_majority_opens_the_fleets_breaker_and_a_probe_closes_it_in_a_full_sta
 
 #[tokio::test]
 async fn slots_are_shared_and_the_newest_number_counts() {
-    let cluster = TestCluster::start(1).await;
-    cluster.level().await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let old = fixed(&client).at_once(1).wait(Duration::ZERO).start();
     let first = old.admit(&[]).await.unwrap();
     assert_eq!(call(&old, true).await, "Full");
@@ -163,8 +158,7 @@ async fn slots_are_shared_and_the_newest_number_counts() {
 
 #[tokio::test]
 async fn a_rate_is_shared_and_starves_nobody_even_with_more_processes_than_parts() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let share = async |rate: u32, each: u32| {
         let (began, passed) = (Instant::now(), RefCell::new([0; 3]));
         let process = async |number: usize| {
@@ -243,9 +237,7 @@ async fn an_outage_keeps_the_list_and_stops_limited_calls_until_the_cluster_is_b
 
 #[tokio::test]
 async fn bad_settings_and_missing_rights_are_named() {
-    let cluster = TestCluster::start(1).await;
-    cluster.level().await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     for (builder, cause) in [
         (Upstream::to(&client, "a~b"), "~"),
         (Upstream::to(&client, ""), "empty"),

@@ -13,8 +13,7 @@ async fn prices(client: &Client) -> View<u64> {
 
 #[tokio::test]
 async fn a_view_sees_own_writes_and_lists_unreadable_values() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let kv = client.kv();
     kv.put("prices/tea", "3").await.unwrap();
     let early = prices(&client).await;
@@ -37,8 +36,7 @@ async fn a_view_sees_own_writes_and_lists_unreadable_values() {
 
 #[tokio::test]
 async fn a_view_keeps_its_contents_in_an_outage_and_catches_up() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (cluster, client) = TestCluster::with_client(1).await;
     client.kv().put("prices/tea", "3").await.unwrap();
     let view = prices(&client).await;
     cluster.kill_all().await.unwrap();
@@ -54,8 +52,7 @@ async fn a_view_keeps_its_contents_in_an_outage_and_catches_up() {
 
 #[tokio::test]
 async fn a_watcher_gets_progress_when_it_asks() {
-    let cluster = TestCluster::start(1).await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     // The first watches run over links. Once the client's links are used up, later watches use
     // gRPC.
     let mut watchers = Vec::new();

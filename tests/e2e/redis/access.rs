@@ -36,8 +36,7 @@ async fn every_command_is_checked_against_the_roles() {
     let directory = tempfile::tempdir().unwrap();
     let log = directory.path().join("audit.log");
     let builder = cluster(1).setting("redis_flush", true).setting("audit_log", log.display().to_string());
-    let cluster = TestCluster::of(builder).await;
-    let mut anonymous = Redis::open(&cluster, 1).await;
+    let (cluster, mut anonymous) = Redis::with_cluster(builder).await;
     let (reads, writes) = (|| READS.split("; "), || WRITES.split("; "));
     let names = reads().chain(writes()).map(|line| line.split(' ').next().unwrap());
     let names: BTreeSet<_> = names.chain(OPEN.split(' ')).chain(WITHOUT_KEYS.split(' ')).collect();
@@ -109,8 +108,7 @@ async fn quotas_refuse_keys_and_watches_and_slow_requests_down() {
 
 #[tokio::test]
 async fn a_certificate_is_a_login() {
-    let cluster = TestCluster::of(cluster(1).tls()).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1).tls()).await;
     let port = cluster.node(1).redis_address().unwrap().rsplit_once(':').unwrap().1;
     assert_eq!(redis.ask("SENTINEL get-master-addr-by-name any").await, format!("*2 127.0.0.1 {port}"));
     roles_on(&cluster, &[("Ringfence client", &["--read", "redis/0/own*", "--write", "redis/0/own*"])]).await;

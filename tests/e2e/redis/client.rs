@@ -19,6 +19,13 @@ pub fn cluster(nodes: usize) -> Builder {
 pub struct Redis(BufReader<Box<dyn Stream>>);
 
 impl Redis {
+    /// Starts a cluster, and connects to its first node.
+    pub async fn with_cluster(builder: Builder) -> (TestCluster, Self) {
+        let cluster = TestCluster::of(builder).await;
+        let redis = Self::open(&cluster, 1).await;
+        (cluster, redis)
+    }
+
     pub async fn open(cluster: &TestCluster, node: u64) -> Self {
         Self(BufReader::new(dial_address(cluster, cluster.node(node).redis_address().unwrap()).await))
     }

@@ -50,9 +50,7 @@ async fn a_member_without_a_majority_sends_its_clients_away() {
     let follower = cluster.follower().await;
     let mut subscriber = Redis::open(&cluster, follower).await;
     begins(&subscriber.ask("SUBSCRIBE news").await, "*3 subscribe");
-    for node in cluster.ids().into_iter().filter(|node| *node != follower) {
-        cluster.node(node).kill().await.unwrap();
-    }
+    cluster.kill(cluster.others(follower)).await;
     assert_eq!(subscriber.reply().await, CLOSED);
     until("a refusal, and then the end of the connection", async || {
         let replies = Redis::open(&cluster, follower).await.all(["SET k a NX", "PING"]).await;

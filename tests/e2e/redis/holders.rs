@@ -68,8 +68,7 @@ async fn a_large_renewal_overtakes_endless_scripts() {
 #[tokio::test]
 async fn the_rate_holds_up_no_renewal_or_unlock_even_behind_polls() {
     // At this rate, the counted commands would take many minutes.
-    let cluster = TestCluster::of(cluster(1).setting("requests_per_second_each", 1)).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (_cluster, mut redis) = Redis::with_cluster(cluster(1).setting("requests_per_second_each", 1)).await;
     assert_eq!(redis.ask("SET k a NX EX 100").await, "+OK");
     let hash = redis.ask("SCRIPT LOAD \"return redis.call('expire', 'k', 100)\"").await;
     for last in [&format!("EVALSHA {hash} 0"), "DELEX k IFEQ a"] {
@@ -82,8 +81,7 @@ async fn the_rate_holds_up_no_renewal_or_unlock_even_behind_polls() {
 
 #[tokio::test]
 async fn writes_over_the_rate_are_refused_if_they_would_hold_up_a_renewal() {
-    let cluster = TestCluster::of(cluster(1).setting("requests_per_second_each", 1)).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (_cluster, mut redis) = Redis::with_cluster(cluster(1).setting("requests_per_second_each", 1)).await;
     assert_eq!(redis.ask("SET k a NX EX 100").await, "+OK");
     // The renewal is in the writes' batch, in a later one, or hidden from the pipeline.
     let (add, mut added) = ("INCR n", 0);
@@ -105,8 +103,7 @@ async fn writes_over_the_rate_are_refused_if_they_would_hold_up_a_renewal() {
 
 #[tokio::test]
 async fn unlocks_have_a_bounded_reserve_far_above_a_quota() {
-    let cluster = TestCluster::of(cluster(1).setting("bytes_each", 5000)).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1).setting("bytes_each", 5000)).await;
     let fill = "EVAL \"local s = 'x' for i = 1, 18 do s = s .. s end for i = 1, 6 do redis.call('set', i, s) end\" 0";
     assert_eq!(redis.all([fill, "SET permits 100"]).await, [NIL, "+OK"]);
     roles_on(&cluster, &[("app", &["--read", "redis/*", "--write", "redis/*"])]).await;

@@ -49,8 +49,7 @@ async fn a_client_may_send_a_long_pipeline_before_it_reads() {
 
 #[tokio::test]
 async fn a_full_state_refuses_keys_and_still_releases_locks() {
-    let cluster = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (_cluster, mut redis) = Redis::with_cluster(cluster(1).setting("state_bytes_max", 1 << 20)).await;
     assert_eq!(redis.ask("SET lock a NX").await, "+OK");
     for (key, bytes) in (0..).zip([[60_000; 20], [2000; 20], [2000; 20], [10; 20]].concat()) {
         redis.ask(&format!("SET {key} {}", "x".repeat(bytes))).await;

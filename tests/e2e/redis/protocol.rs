@@ -6,8 +6,7 @@ use super::client::{CLOSED, NIL, Redis, begins, cluster};
 
 #[tokio::test]
 async fn the_commands_that_clients_send_on_connecting_work() {
-    let cluster = TestCluster::of(cluster(1).http()).await;
-    let mut redis = Redis::open(&cluster, 1).await;
+    let (cluster, mut redis) = Redis::with_cluster(cluster(1).http()).await;
     begins(&redis.ask("HELLO").await, "*14 server redis version 7.2.0 proto :2");
     assert!(redis.ask("INFO").await.contains("ringfence_version:"));
     assert_eq!(redis.ask("INFO replication").await, "# Replication\r\nrole:master\r\nconnected_slaves:0\r\n");

@@ -109,8 +109,7 @@ async fn every_operation_is_checked_against_the_roles() {
     let listed = guarded().iter().map(Request::op).chain(ONLY_ABOUT_THE_CONNECTION).collect::<BTreeSet<_>>();
     assert_eq!((-1000..1000).filter(is_known).collect::<BTreeSet<_>>(), listed, "an operation has no rule here");
 
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     zk.all([create("/a", "", PERSISTENT), create("/own", "", PERSISTENT)]).await;
     let (before, admin) = (zk.zxid, roles_on(&cluster, &[]).await);
     for request in guarded() {
@@ -130,8 +129,7 @@ async fn every_operation_is_checked_against_the_roles() {
 
 #[tokio::test]
 async fn acls_and_pipelined_writes_count_in_a_users_quota() {
-    let cluster = TestCluster::of(cluster(1).setting("bytes_each", 30_000)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("bytes_each", 30_000)).await;
     let entries = (0..10).flat_map(|user| acl(perms::READ, "sasl", &format!("{user}{}", "x".repeat(900))));
     let large: Vec<_> = entries.chain(Acl::open()).collect();
     zk.all([create_with("/before", large.clone(), PERSISTENT)]).await;
@@ -150,8 +148,7 @@ async fn acls_and_pipelined_writes_count_in_a_users_quota() {
 
 #[tokio::test]
 async fn a_shared_acl_counts_once_per_node_towards_the_state_limit() {
-    let cluster = TestCluster::of(cluster(1).setting("state_bytes_max", 1 << 20)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("state_bytes_max", 1 << 20)).await;
     let large: Vec<_> = (0..200).flat_map(|user| acl(1, "sasl", &format!("{user}{}", "x".repeat(900)))).collect();
     let codes = zk.codes((0..8).map(|nth| create_with(&format!("/{nth}"), large.clone(), PERSISTENT))).await;
     assert_eq!(codes[..5], [0; 5]);

@@ -36,8 +36,7 @@ async fn a_large_session_is_gone_when_its_close_is_answered() {
 
 #[tokio::test]
 async fn other_protocols_read_and_delete_long_paths_and_large_nodes() {
-    let cluster = TestCluster::of(cluster(1).setting("zookeeper_request_bytes_max", 4 << 20)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("zookeeper_request_bytes_max", 4 << 20)).await;
     let (long, data) = (format!("/d/{}", "n".repeat(65_529)), "x".repeat(2_090_000));
     zk.all([create("/d", "", PERSISTENT)]).await;
     let paths = [&long[..5000], &long, &format!("{long}n")];
@@ -59,8 +58,7 @@ async fn other_protocols_read_and_delete_long_paths_and_large_nodes() {
 
 #[tokio::test]
 async fn the_log_names_each_limit_and_its_setting() {
-    let cluster = TestCluster::of(cluster(1).setting("watches_each", 1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1).setting("watches_each", 1)).await;
     let many = (0..257).flat_map(|user| acl(perms::READ, "sasl", &user.to_string())).collect();
     let requests = [
         create_with("/a", many, PERSISTENT),
@@ -85,8 +83,7 @@ fn quota(path: &str, limits: &str) -> [Request; 3] {
 #[tokio::test]
 async fn a_hard_quota_refuses_writes_however_they_are_sent() {
     const OVER: i32 = code::QUOTA_EXCEEDED;
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     let new = |path| create(path, "", PERSISTENT);
     zk.all([create("/a", "12345", PERSISTENT), new("/a-"), new("/a/1")]).await;
     let limits = quota("/a", "count=-1,bytes=-1=;byteHardLimit=8;countHardLimit=3");
@@ -119,8 +116,7 @@ async fn settings_soften_quotas_and_shorten_the_life_of_containers() {
 
 #[tokio::test]
 async fn probes_have_zookeepers_fields() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     zk.all([create("/a", "", EPHEMERAL)]).await;
     let says =
         async |probe, words: &str| poll(words, async || word(&cluster, 1, probe).await, |it| it.contains(words)).await;

@@ -88,8 +88,7 @@ async fn other_logins_and_unknown_operations_get_zookeepers_answers() {
 
 #[tokio::test]
 async fn only_an_admin_sets_an_acl_from_outside() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     let lost = |path| create_with(path, acl(perms::CREATE, "world", "anyone"), PERSISTENT);
     zk.all([lost("/a"), lost("/a/b"), lost("/a/b/c"), lost("/a-")]).await;
     let admin = roles_on(&cluster, &[]).await;

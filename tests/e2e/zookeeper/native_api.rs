@@ -11,9 +11,7 @@ fn node(path: impl Into<String>) -> ImportedNode {
 
 #[tokio::test]
 async fn an_import_writes_differences_while_its_session_lives() {
-    let cluster = TestCluster::start(1).await;
-    cluster.level().await;
-    let client = cluster.client().await;
+    let (_cluster, client) = TestCluster::with_client(1).await;
     let session = client.open_session(SessionOptions::new().ttl(PATIENCE)).await.unwrap();
     assert_eq!(session.import_nodes(vec![node("/a"), node("/a/b")]).await.unwrap(), 2);
     assert_eq!(session.import_nodes(vec![ImportedNode { creates: 7, ..node("/a") }, node("/a/b")]).await.unwrap(), 1);
@@ -28,7 +26,6 @@ async fn an_import_writes_differences_while_its_session_lives() {
 #[tokio::test]
 async fn the_command_line_deletes_more_nodes_than_one_deletion_takes() {
     let cluster = TestCluster::start(1).await;
-    cluster.level().await;
     let client = cluster.client().await.with_deadline(PATIENCE);
     let session = client.open_session(SessionOptions::new().ttl(PATIENCE)).await.unwrap();
     session.import_nodes(vec![node("/big"), node("/big0")]).await.unwrap();

@@ -86,8 +86,7 @@ async fn events_follow_net_changes_and_acls() {
 
 #[tokio::test]
 async fn a_long_pipeline_keeps_its_order() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (_cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     zk.all([create("/q", "", PERSISTENT), create("/big", &"x".repeat(1_000_000), PERSISTENT)]).await;
     // In a pipeline, a read of the parent node delays the writes that follow it. A read of an
     // unrelated node doesn't.
@@ -113,8 +112,7 @@ async fn a_long_pipeline_keeps_its_order() {
 #[tokio::test]
 async fn limits_refuse_or_delay_single_requests() {
     let limits = cluster(1).setting("state_bytes_max", 1 << 20).setting("watches_each", 1);
-    let cluster = TestCluster::of(limits.setting("requests_per_second_each", 20)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(limits.setting("requests_per_second_each", 20)).await;
     let large = "x".repeat(450_000);
     zk.all(["/1", "/2"].map(|path| create(path, &large[..300_000], PERSISTENT))).await;
     // These writes are sent as one group. After the second is refused, the third must be resent
@@ -149,8 +147,7 @@ async fn a_client_that_reads_no_events_is_disconnected() {
 
 #[tokio::test]
 async fn a_quota_counts_and_warns() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     let nodes = [
         ("/zookeeper/quota/a", ""),
         ("/zookeeper/quota/a/zookeeper_limits", "count=1,bytes=-1"),
@@ -165,8 +162,7 @@ async fn a_quota_counts_and_warns() {
 
 #[tokio::test]
 async fn bad_input_changes_nothing() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut zk = Zk::open(&cluster, 1).await;
+    let (cluster, mut zk) = Zk::with_cluster(cluster(1)).await;
     zk.node("/").await;
     let before = zk.zxid;
     let ints = |ints: &[i32]| ints.iter().flat_map(|int| int.to_be_bytes()).collect::<Vec<u8>>();

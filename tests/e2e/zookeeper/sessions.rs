@@ -58,8 +58,7 @@ async fn a_session_survives_its_member_and_learns_what_it_missed() {
 
 #[tokio::test]
 async fn a_silent_session_expires_and_no_other_client_can_renew_it() {
-    let cluster = TestCluster::of(cluster(1)).await;
-    let mut watcher = Zk::open(&cluster, 1).await;
+    let (cluster, mut watcher) = Zk::with_cluster(cluster(1)).await;
     let path = format!("/v1/sessions/{:016x}/renew", watcher.session.session);
     let refused = http::ask(cluster.node(1).client_address(), "POST", &path).await.unwrap();
     assert!(refused.body.contains("ATTACHED_ELSEWHERE"), "{refused:?}");
@@ -76,8 +75,7 @@ async fn a_silent_session_expires_and_no_other_client_can_renew_it() {
 
 #[tokio::test]
 async fn a_member_without_a_majority_serves_only_read_only_clients() {
-    let cluster = TestCluster::of(cluster(2)).await;
-    let mut writer = Zk::open(&cluster, 1).await;
+    let (cluster, mut writer) = Zk::with_cluster(cluster(2)).await;
     writer.all([create("/a", "known", EPHEMERAL)]).await;
     cluster.node(2).kill().await.unwrap();
     assert_eq!(writer.frame().await, None);

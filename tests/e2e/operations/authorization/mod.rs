@@ -201,8 +201,7 @@ async fn a_certificate_or_a_token_gives_the_same_rights_through_every_api() {
 
 #[tokio::test]
 async fn an_anonymous_client_has_the_same_rights_through_every_api() {
-    let cluster = TestCluster::start(1).await;
-    let nobody = cluster.client().await;
+    let (cluster, nobody) = TestCluster::with_client(1).await;
     add_admin(&nobody, "root").await;
     nobody.access().add_user("", None, &[ROLE.to_owned()]).await.unwrap();
     let token = nobody.access().login("root", "wonderland", Duration::ZERO).await.unwrap();
