@@ -105,9 +105,8 @@ mod tests {
     /// Builds a history in which token 1 owns the lock until revision 4, and token 2 from then on.
     /// The calls write revisions 3 and 5.
     fn handed_over(list: Vec<Call>) -> History {
-        let mut history = calls(list);
-        log(
-            &mut history,
+        with_log(
+            list,
             vec![
                 (10, claims("l", 1, 1, X, true)),
                 (20, claims("l", 2, 2, X, false)),
@@ -115,8 +114,7 @@ mod tests {
                 (40, leaves("l", 1, 1, 4, &[("l", 2, 2)])),
                 (50, changes(&[version(5, "k", Some("v5"))])),
             ],
-        );
-        history
+        )
     }
 
     fn register(client: u32, start: u64, end: u64, token: u64, ended: Ended) -> Call {

@@ -117,6 +117,18 @@ pub(super) fn log(history: &mut History, entries: Vec<(Time, Entry)>) {
     }
 }
 
+/// Builds a history of these calls and this log.
+pub(super) fn with_log(list: Vec<Call>, entries: Vec<(Time, Entry)>) -> History {
+    let mut history = calls(list);
+    log(&mut history, entries);
+    history
+}
+
+/// Builds a history that has only a log.
+pub(super) fn of_log(entries: Vec<(Time, Entry)>) -> History {
+    with_log(Vec::new(), entries)
+}
+
 /// An entry with these changes.
 pub(super) fn changes(changes: &[Version]) -> Entry {
     Entry { changes: changes.to_vec(), ..Entry::default() }

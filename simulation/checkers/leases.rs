@@ -240,8 +240,7 @@ mod tests {
         let expired = || Entry { expired: vec![7], ..Entry::default() };
         let reopened = || Entry { alive: vec![(7, 1_000)], ..Entry::default() };
         let told_at = |acknowledged| {
-            let mut history = calls(vec![]);
-            log(&mut history, vec![(0, opened()), (1_000 * MS, expired()), (1_100 * MS, reopened())]);
+            let mut history = of_log(vec![(0, opened()), (1_000 * MS, expired()), (1_100 * MS, reopened())]);
             history.renewals = vec![Renewed { session: 7, ttl_ms: 1_000, sent: 900 * MS, acknowledged }];
             history
         };

@@ -141,9 +141,10 @@ mod tests {
     use crate::history::*;
 
     fn one(action: Action, ended: Ended, made: &[Version]) -> History {
-        let mut history = calls(vec![call(1, 10, 20, action, ended)]);
-        log(&mut history, made.iter().map(|version| (15, changes(std::slice::from_ref(version)))).collect());
-        history
+        with_log(
+            vec![call(1, 10, 20, action, ended)],
+            made.iter().map(|version| (15, changes(std::slice::from_ref(version)))).collect(),
+        )
     }
 
     fn both() -> Action {

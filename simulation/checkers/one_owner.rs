@@ -171,23 +171,16 @@ mod tests {
     const X: Mode = Mode::Exclusive;
 
     fn granted(modes: &[Mode]) -> History {
-        let mut history = calls(vec![]);
-        log(&mut history, (1..).zip(modes).map(|(n, mode)| (n * 10, claims("l", n, n, *mode, true))).collect());
-        history
+        of_log((1..).zip(modes).map(|(n, mode)| (n * 10, claims("l", n, n, *mode, true))).collect())
     }
 
     /// Builds a history in which token 1 owns the lock until time 20, and token 2 from then on.
     fn handed_over() -> History {
-        let mut history = calls(vec![]);
-        log(
-            &mut history,
-            vec![
-                (10, claims("l", 1, 1, X, true)),
-                (15, claims("l", 2, 2, X, false)),
-                (20, leaves("l", 1, 1, 3, &[("l", 2, 2)])),
-            ],
-        );
-        history
+        of_log(vec![
+            (10, claims("l", 1, 1, X, true)),
+            (15, claims("l", 2, 2, X, false)),
+            (20, leaves("l", 1, 1, 3, &[("l", 2, 2)])),
+        ])
     }
 
     fn believed(at: u64, token: u64) -> History {
@@ -259,17 +252,13 @@ mod tests {
 
     #[test]
     fn a_reader_that_believes_while_a_writer_was_granted_is_rejected() {
-        let mut history = calls(vec![]);
-        log(
-            &mut history,
-            vec![
-                (10, claims("l", 1, 1, Mode::Shared, true)),
-                (20, leaves("l", 1, 1, 2, &[])),
-                (30, claims("l", 2, 3, Mode::Shared, true)),
-                (40, leaves("l", 2, 3, 4, &[])),
-                (50, claims("l", 3, 5, X, true)),
-            ],
-        );
+        let mut history = of_log(vec![
+            (10, claims("l", 1, 1, Mode::Shared, true)),
+            (20, leaves("l", 1, 1, 2, &[])),
+            (30, claims("l", 2, 3, Mode::Shared, true)),
+            (40, leaves("l", 2, 3, 4, &[])),
+            (50, claims("l", 3, 5, X, true)),
+        ]);
         let at = |at| vec![Belief { client: 1, lock: "l".into(), mode: Mode::Shared, token: 1, at }];
         history.beliefs = at(35);
         accepts(check, &history);

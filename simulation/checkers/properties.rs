@@ -182,13 +182,7 @@ impl Cluster {
     }
 
     fn acquired(&mut self, lock: &str, session: u64, token: u64, since: Time) {
-        let action = Action::Acquire {
-            lock: lock.into(),
-            mode: Mode::Exclusive,
-            session,
-            suffix: String::new(),
-            only_if_free: false,
-        };
+        let action = Action::acquire(lock, Mode::Exclusive, session);
         let ended = Ended::Ok(Answer::Token { token });
         // The owner acts only after it has learned of its grant.
         self.history.calls.push(Call { client: 1, start: since - 1, end: self.now + 1, action, ended });

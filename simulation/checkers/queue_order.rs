@@ -151,12 +151,7 @@ mod tests {
     /// Builds a history with one claim for each element of `claimed`, which gives the claim's mode
     /// and whether the claim is granted. Sessions and tokens are numbered from 1.
     fn queue(claimed: &[(Mode, bool)]) -> History {
-        let mut history = calls(vec![]);
-        log(
-            &mut history,
-            (1..).zip(claimed).map(|(n, (mode, granted))| (n, claims("l", n, n, *mode, *granted))).collect(),
-        );
-        history
+        of_log((1..).zip(claimed).map(|(n, (mode, granted))| (n, claims("l", n, n, *mode, *granted))).collect())
     }
 
     /// Adds an applied entry every half second.

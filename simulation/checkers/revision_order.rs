@@ -168,8 +168,10 @@ mod tests {
 
     #[test]
     fn a_read_of_a_future_revision_is_rejected() {
-        let mut history = calls(vec![call(1, 10, 20, stale("a", 0), read(&[], 1))]);
-        log(&mut history, vec![(30, changes(&[version(1, "a", Some("x"))]))]);
+        let history = with_log(
+            vec![call(1, 10, 20, stale("a", 0), read(&[], 1))],
+            vec![(30, changes(&[version(1, "a", Some("x"))]))],
+        );
         rejects(check, &history, "yet");
         let newer = calls(vec![call(1, 10, 20, get("a"), read(&[seen("a", "x", 3)], 2))]);
         rejects(check, &newer, "newer than the read");

@@ -70,9 +70,7 @@ mod tests {
     }
 
     fn after_two_keys(rest: Vec<Entry>) -> History {
-        let mut history = calls(Vec::new());
-        log(&mut history, (1..).zip([bind(1, "a"), bind(2, "b")].into_iter().chain(rest)).collect());
-        history
+        of_log((1..).zip([bind(1, "a"), bind(2, "b")].into_iter().chain(rest)).collect())
     }
 
     #[test]

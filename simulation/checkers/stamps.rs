@@ -25,9 +25,7 @@ mod tests {
     use crate::history::*;
 
     fn stamped(stamp_ms: u64) -> History {
-        let mut history = calls(vec![]);
-        log(&mut history, vec![(500, Entry { clock_ms: Some(500), stamp_ms, ..Entry::default() })]);
-        history
+        of_log(vec![(500, Entry { clock_ms: Some(500), stamp_ms, ..Entry::default() })])
     }
 
     #[test]

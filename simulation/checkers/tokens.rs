@@ -129,15 +129,11 @@ mod tests {
                 call(3, 70, 80, acquire("d", X, 3), token(2)),
             ]),
         );
-        let mut history = calls(vec![]);
-        log(
-            &mut history,
-            vec![
-                (1, claims("l", 1, 1, X, true)),
-                (2, claims("l", 2, 2, X, false)),
-                (3, leaves("l", 1, 1, 3, &[("l", 2, 2)])),
-            ],
-        );
+        let history = of_log(vec![
+            (1, claims("l", 1, 1, X, true)),
+            (2, claims("l", 2, 2, X, false)),
+            (3, leaves("l", 1, 1, 3, &[("l", 2, 2)])),
+        ]);
         accepts(check, &history);
     }
 
@@ -158,11 +154,7 @@ mod tests {
 
     #[test]
     fn a_log_whose_tokens_go_back_is_rejected() {
-        let two = |first: Entry, second: Entry| {
-            let mut history = calls(vec![]);
-            log(&mut history, vec![(1, first), (2, second)]);
-            history
-        };
+        let two = |first: Entry, second: Entry| of_log(vec![(1, first), (2, second)]);
         rejects(check, &two(claims("l", 1, 5, X, true), claims("l", 2, 3, X, true)), "after token 5");
         rejects(check, &two(claims("l", 1, 5, X, true), claims("m", 2, 5, X, true)), "for l before");
         // Waiters can't share a token either.
@@ -173,8 +165,10 @@ mod tests {
     #[test]
     fn a_token_that_the_log_does_not_know_is_rejected() {
         for (lock, session, number) in [("l", 1, 8), ("m", 1, 5), ("l", 2, 5)] {
-            let mut history = calls(vec![call(1, 10, 20, acquire(lock, X, session), token(number))]);
-            log(&mut history, vec![(15, claims("l", 1, 5, X, true))]);
+            let history = with_log(
+                vec![call(1, 10, 20, acquire(lock, X, session), token(number))],
+                vec![(15, claims("l", 1, 5, X, true))],
+            );
             rejects(check, &history, "never granted");
         }
     }

@@ -178,6 +178,12 @@ pub enum Action {
 }
 
 impl Action {
+    /// A request that waits for a lock, with a suffix that the history doesn't know.
+    #[must_use]
+    pub fn acquire(lock: &str, mode: Mode, session: u64) -> Self {
+        Self::Acquire { lock: lock.to_owned(), mode, session, suffix: String::new(), only_if_free: false }
+    }
+
     /// Returns the keys and values that the call writes atomically.
     #[must_use]
     pub fn puts(&self) -> Vec<(&str, &str)> {

@@ -156,3 +156,8 @@ pub struct History {
     /// The time at which the world ended.
     pub end: Time,
 }
+
+/// Converts bytes to text, replacing invalid UTF-8.
+pub(crate) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}

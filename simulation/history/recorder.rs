@@ -44,7 +44,9 @@ impl Recorder {
     /// Creates an empty history. `clock` must return the true time, unaffected by clock drift.
     #[must_use]
     pub fn new(clock: impl Fn() -> Time + Send + Sync + 'static) -> Self {
-        Self { inner: Arc::new(Inner { clock: Box::new(clock), book: Mutex::default() }) }
+        let history = History { clocks_within_allowance: true, ..History::default() };
+        let book = Mutex::new(Book { history, opened: BTreeSet::new(), closed: false });
+        Self { inner: Arc::new(Inner { clock: Box::new(clock), book }) }
     }
 
     /// Creates an empty history that uses the simulated clock.
@@ -368,13 +370,6 @@ fn name_sessions(history: &mut History) {
         {
             *session = granted.get(&(lock.as_str(), *token)).copied().unwrap_or(0);
         }
-    }
-}
-
-impl Default for Book {
-    fn default() -> Self {
-        let history = History { clocks_within_allowance: true, ..History::default() };
-        Self { history, opened: BTreeSet::new(), closed: false }
     }
 }
 

@@ -5,9 +5,7 @@ use ringfence_core::{
     query::{Range, Select, Sort},
 };
 
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
-}
+use crate::history::text;
 
 fn list<T>(all: &[T], say: impl Fn(&T) -> String) -> String {
     all.iter().map(say).collect::<Vec<_>>().join(", ")

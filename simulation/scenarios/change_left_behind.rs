@@ -7,18 +7,13 @@
 
 use std::time::Duration;
 
-use ringfence_probes::hooks::Happening;
 use tracing::info;
 
-use super::steps::{ABOVE, agreed, said, same_state};
-use crate::world::{Kept, Plan, World, client, until};
+use super::steps::{ABOVE, agreed, members_proposed, remove, said, same_state, until_true};
+use crate::world::{Kept, World, client};
 
 /// The delays between the request for the promotion and the power cut.
 const CUTS_MS: [u64; 10] = [0, 1, 2, 3, 4, 5, 6, 8, 12, 30];
-
-pub(super) fn plan() -> Plan {
-    Plan { clients: 3, ..Plan::default() }
-}
 
 /// Runs the scenario once for each delay.
 pub(super) async fn script(world: World) -> Result<(), String> {
@@ -49,17 +44,12 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
     world.on_client(ABOVE, add).await?;
     tokio::time::sleep(Duration::from_secs(2)).await;
 
-    let mut happens = world.on_happening();
+    let happens = world.on_happening();
     let promoting = world.spawn_on_client(ABOVE, async move {
         let cluster = client(&[leader], Duration::from_secs(3))?.cluster();
         cluster.promote(newcomer, false).await.map(drop).map_err(said)
     });
-    while let Some((_, _, happening)) = happens.recv().await {
-        if happening == Happening::MembersProposed {
-            break;
-        }
-    }
-    drop(happens);
+    members_proposed(happens).await;
     tokio::time::sleep(Duration::from_millis(cut_ms)).await;
     world.kill(leader, Kept::Nothing);
     drop(promoting.await);
@@ -73,30 +63,13 @@ async fn once(world: &World, cut_ms: u64) -> Result<bool, String> {
         })
     };
     let half_done = !whole(world);
-    let observed_world = world.clone();
-    until("the change of voters to finish", || {
-        let whole = whole(&observed_world);
-        async move { if whole { Ok(()) } else { Err("there are two groups of voters".to_owned()) } }
-    })
-    .await?;
+    until_true("the change of voters to finish", || whole(world)).await?;
     info!(half_done, "whole");
 
     // Remove the new server again, so that each round starts from the same members.
     world.boot(leader);
     let members = world.servers();
-    let remove = async move {
-        let cluster = client(&members, super::DEADLINE)?.cluster();
-        until("the newcomer to leave", || async {
-            let listed = cluster.members().await.map_err(said)?;
-            if listed.members.iter().all(|member| member.id != newcomer) {
-                return Ok(());
-            }
-            cluster.remove(newcomer, false).await.map_err(said)?;
-            Err("not seen yet".to_owned())
-        })
-        .await
-    };
-    world.on_client(ABOVE, remove).await?;
+    world.on_client(ABOVE, async move { remove(&client(&members, super::DEADLINE)?, newcomer).await }).await?;
     world.retire(newcomer);
     world.on_client(ABOVE, same_state(all)).await?;
     Ok(half_done)

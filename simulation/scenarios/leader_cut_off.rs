@@ -11,19 +11,13 @@ use std::time::Duration;
 use ringfence_client::{Client, Error, GetOptions, Op, Txn};
 use tracing::info;
 
-use super::steps::{DEADLINE, agreed, said, same_index, same_state};
-use crate::world::{Machine, Plan, World, client, until};
-
-pub(super) fn plan() -> Plan {
-    Plan { clients: 3, ..Plan::default() }
-}
+use super::steps::{ABOVE, DEADLINE, agreed, said, same_index, same_state};
+use crate::world::{Machine, World, client, until};
 
 /// Machine of the client that stays with the majority.
 const OUTSIDE: u32 = 1;
 /// Machine of the client that is cut off together with the old leader.
 const INSIDE: u32 = 2;
-/// The machine from which the scenario observes all servers. Its links are never cut.
-const ABOVE: u32 = 3;
 
 pub(super) async fn script(world: World) -> Result<(), String> {
     let all = world.servers();

@@ -53,7 +53,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "leader-cut-off",
         about: "the leader is cut off with a client, the others elect, and later it comes back",
-        plan: leader_cut_off::plan,
+        plan: three_servers,
         script: |world| Box::pin(leader_cut_off::script(world)),
     },
     Scenario {
@@ -71,7 +71,7 @@ pub const ALL: &[Scenario] = &[
     Scenario {
         name: "change-left-behind",
         about: "the leader dies in the middle of a change of voters, and the next one finishes it",
-        plan: change_left_behind::plan,
+        plan: three_servers,
         script: |world| Box::pin(change_left_behind::script(world)),
     },
     Scenario {

@@ -9,10 +9,9 @@
 use std::time::Duration;
 
 use ringfence_client::Client;
-use ringfence_probes::hooks::Happening;
 use tracing::info;
 
-use super::steps::{ABOVE, agreed, said, same_state};
+use super::steps::{ABOVE, agreed, members_proposed, remove, retried, said, same_state};
 use crate::world::{Machine, Plan, World, client};
 
 /// Machine of the client that is cut off together with the leader.
@@ -44,17 +43,12 @@ async fn once(world: &World, round: usize, cut_ms: u64) -> Result<(), String> {
 
     let inside = [Machine::Server(leader), Machine::Server(friend), Machine::Client(INSIDE)];
     let outside = [Machine::Server(left), Machine::Server(leaver), Machine::Client(OUTSIDE)];
-    let mut happens = world.on_happening();
+    let happens = world.on_happening();
     let removing = world.spawn_on_client(INSIDE, async move {
         let removed = client(&[leader], Duration::from_secs(3))?.cluster().remove(leaver, false).await;
         Ok::<_, String>(removed.is_ok())
     });
-    while let Some((_, _, happening)) = happens.recv().await {
-        if happening == Happening::MembersProposed {
-            break;
-        }
-    }
-    drop(happens);
+    members_proposed(happens).await;
     tokio::time::sleep(Duration::from_millis(cut_ms)).await;
     let whole_before = removing.is_finished();
     world.links(&inside, &outside, false);
@@ -101,13 +95,7 @@ async fn writes(servers: Vec<u64>, name: String) -> Result<Vec<String>, String> 
 /// Finishes the change, and adds a new fourth voter.
 async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> {
     let client = client(&all, super::DEADLINE)?;
-    retried(
-        "removing",
-        &client,
-        |client| async move { client.cluster().remove(leaver, false).await.map(drop) },
-        |members| members.iter().all(|member| *member != leaver),
-    )
-    .await?;
+    remove(&client, leaver).await?;
     world.retire(leaver);
     let newcomer = world.new_server();
     let member = world.member(newcomer);
@@ -122,25 +110,6 @@ async fn settle(world: World, all: Vec<u64>, leaver: u64) -> Result<(), String> 
     });
     promoted.await?;
     same_state(world.servers()).await
-}
-
-/// Retries an operation until the cluster has the wanted members.
-async fn retried<F: Future<Output = Result<(), ringfence_client::Error>>>(
-    what: &str,
-    client: &Client,
-    work: impl Fn(Client) -> F,
-    done: impl Fn(&[u64]) -> bool,
-) -> Result<(), String> {
-    crate::world::until(what, || async {
-        let members = client.cluster().members().await.map_err(said)?;
-        let ids: Vec<u64> = members.members.iter().map(|member| member.id).collect();
-        if done(&ids) {
-            return Ok(());
-        }
-        work(client.clone()).await.map_err(said)?;
-        Err("not seen yet".to_owned())
-    })
-    .await
 }
 
 /// Checks that the acknowledged keys exist.

@@ -2,9 +2,15 @@
 
 use std::time::Duration;
 
+use ringfence_client::Client;
 use ringfence_consensus::AlarmKind;
+use ringfence_probes::hooks::Happening;
+use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::world::{World, client, status, until};
+use crate::{
+    history::Time,
+    world::{World, client, status, until},
+};
 
 /// The deadline of each call.
 pub(super) const DEADLINE: Duration = Duration::from_secs(10);
@@ -21,6 +27,36 @@ pub(super) async fn add_voter(world: &World, through: u64, id: u64) -> Result<()
         until("the promotion", || async { cluster.promote(id, false).await.map(drop).map_err(said) }).await
     };
     world.on_client(ABOVE, add).await
+}
+
+/// Removes a member, and waits until the cluster no longer lists it.
+pub(super) async fn remove(client: &Client, id: u64) -> Result<(), String> {
+    let remove = move |client: Client| async move { client.cluster().remove(id, false).await.map(drop) };
+    retried("removing", client, remove, |members| !members.contains(&id)).await
+}
+
+/// Retries an operation until the cluster has the wanted members.
+pub(super) async fn retried<F: Future<Output = Result<(), ringfence_client::Error>>>(
+    what: &str,
+    client: &Client,
+    work: impl Fn(Client) -> F,
+    done: impl Fn(&[u64]) -> bool,
+) -> Result<(), String> {
+    until(what, || async {
+        let members = client.cluster().members().await.map_err(said)?;
+        let ids: Vec<u64> = members.members.iter().map(|member| member.id).collect();
+        if done(&ids) {
+            return Ok(());
+        }
+        work(client.clone()).await.map_err(said)?;
+        Err("not seen yet".to_owned())
+    })
+    .await
+}
+
+/// Waits until a server proposes a change of members.
+pub(super) async fn members_proposed(mut happens: UnboundedReceiver<(Time, u64, Happening)>) {
+    while happens.recv().await.is_some_and(|(.., happening)| happening != Happening::MembersProposed) {}
 }
 
 /// Takes a backup, and returns its file.

@@ -1,7 +1,5 @@
 //! The fields of faults. Each can be printed, parsed and reduced to a milder value for shrinking.
 
-use std::fmt::Write;
-
 use crate::history::Machine;
 
 /// A field of a fault.
@@ -72,7 +70,7 @@ pub enum Of {
     Both,
 }
 
-fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
+pub(super) fn number<T: std::str::FromStr>(word: &str) -> Result<T, String> {
     word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }
 
@@ -95,27 +93,13 @@ impl Field for Ms {
     }
 }
 
-impl Field for u64 {
-    fn show(&self) -> String {
-        self.to_string()
-    }
+/// A field that is a plain number.
+trait Number: ToString + std::str::FromStr {}
+impl Number for u32 {}
+impl Number for u64 {}
+impl Number for i64 {}
 
-    fn read(word: &str) -> Result<Self, String> {
-        number(word)
-    }
-}
-
-impl Field for u32 {
-    fn show(&self) -> String {
-        self.to_string()
-    }
-
-    fn read(word: &str) -> Result<Self, String> {
-        number(word)
-    }
-}
-
-impl Field for i64 {
+impl<T: Number> Field for T {
     fn show(&self) -> String {
         self.to_string()
     }
@@ -207,13 +191,7 @@ impl Field for Of {
 /// A list is written with commas, and an empty list is written as `none`.
 impl<T: Field> Field for Vec<T> {
     fn show(&self) -> String {
-        let mut words = String::new();
-        for part in self {
-            let comma = if words.is_empty() { "" } else { "," };
-            // Writing to a string can't fail.
-            let _ = write!(words, "{comma}{}", part.show());
-        }
-        if words.is_empty() { "none".to_owned() } else { words }
+        if self.is_empty() { "none".to_owned() } else { self.iter().map(T::show).collect::<Vec<_>>().join(",") }
     }
 
     fn read(word: &str) -> Result<Self, String> {

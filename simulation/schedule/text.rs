@@ -11,7 +11,7 @@ use std::{fmt, str::FromStr};
 
 use ringfence_probes::hooks::Happening;
 
-use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts};
+use super::{Fault, Profile, Schedule, Timed, When, draw::HAPPENINGS, faults::Parts, fields::number};
 
 /// Returns all events that can trigger a fault: the common events, and the events that signal rare
 /// situations.
@@ -176,8 +176,4 @@ impl Schedule {
             ("preferred", self.preferred),
         ]
     }
-}
-
-fn number<T: FromStr>(word: &str) -> Result<T, String> {
-    word.parse().map_err(|_| format!("`{word}` is no number, or is out of range"))
 }

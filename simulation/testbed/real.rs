@@ -1,6 +1,6 @@
 //! The testbed for real processes. The workload can observe them only from outside.
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{fmt, future::Future, ops::Deref, sync::Arc, time::Duration};
 
 use ringfence_client::{Client, Lock, Session};
 use ringfence_probes::hooks::Happening;
@@ -38,6 +38,14 @@ pub struct Testbed {
     recorder: Recorder,
 }
 
+impl Deref for Testbed {
+    type Target = dyn Processes;
+
+    fn deref(&self) -> &Self::Target {
+        &*self.processes
+    }
+}
+
 impl fmt::Debug for Testbed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Testbed")
@@ -50,45 +58,15 @@ impl Testbed {
         Self { processes, recorder }
     }
 
-    /// All servers, up or down.
-    #[must_use]
-    pub fn servers(&self) -> Vec<Server> {
-        self.processes.servers()
-    }
-
-    /// Numbers of the clients' machines.
-    #[must_use]
-    pub fn clients(&self) -> Vec<ClientId> {
-        self.processes.clients()
-    }
-
     #[must_use]
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
-    }
-
-    /// Returns true if the server's process runs or is paused.
-    #[must_use]
-    pub fn is_up(&self, server: Server) -> bool {
-        self.processes.is_up(server)
     }
 
     /// Returns false, since no server leaves this cluster.
     #[must_use]
     pub fn is_retired(&self, _: Server) -> bool {
         false
-    }
-
-    /// The last known leader.
-    #[must_use]
-    pub fn leader(&self) -> Option<Server> {
-        self.processes.leader()
-    }
-
-    /// Subscribes to the servers' observed events.
-    #[must_use]
-    pub fn on_happening(&self) -> mpsc::UnboundedReceiver<(Time, Server, Happening)> {
-        self.processes.on_happening()
     }
 
     /// Creates a client that knows these servers. Create and use the client only in a task that

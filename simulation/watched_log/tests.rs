@@ -51,13 +51,7 @@ fn the_front_of_a_queue_owns_the_lock() {
 #[test]
 fn a_claim_that_ends_without_a_release_counts_as_expired() {
     let told = told(vec![claim(1, 7, Mode::Exclusive), leaves(2, 7)]);
-    let acquire = Action::Acquire {
-        lock: "l/0".into(),
-        mode: Mode::Exclusive,
-        session: 7,
-        suffix: String::new(),
-        only_if_free: false,
-    };
+    let acquire = Action::acquire("l/0", Mode::Exclusive, 7);
     let held = call(5, acquire, Ended::Ok(Answer::Token { token: 1 }));
     assert_eq!(entries(&told, std::slice::from_ref(&held))[&2].expired, [7]);
     for action in [Action::Release { lock: "l/0".into(), session: 7, token: 1 }, Action::CloseSession { session: 7 }] {

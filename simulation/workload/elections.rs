@@ -56,13 +56,7 @@ async fn stand(worker: &mut Worker, election: &str) {
 
 /// Records a campaign whose claim was made at some time after `since`.
 pub(super) fn stood(worker: &Worker, election: &str, session: u64, since: Time, ended: Ended) {
-    let action = Action::Acquire {
-        lock: election.to_owned(),
-        mode: Mode::Exclusive,
-        session,
-        suffix: String::new(),
-        only_if_free: false,
-    };
+    let action = Action::acquire(election, Mode::Exclusive, session);
     worker.recorder().call_since(worker.me(), since, action).end(ended);
 }
 
@@ -75,8 +69,7 @@ async fn lead(
     until: tokio::time::Instant,
 ) -> bool {
     while tokio::time::Instant::now() < until && !worker.stopped() {
-        let pause = worker.time(5.0, 1_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(5.0, 1_000.0).await;
         if !believe(worker, latch, election, token) {
             return false;
         }

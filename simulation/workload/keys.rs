@@ -8,7 +8,7 @@ use super::{
     worker::{Attempts, Worker},
 };
 use crate::{
-    history::{Action, Answer},
+    history::{Action, Answer, text},
     testbed,
 };
 
@@ -114,9 +114,7 @@ async fn swap(
     let done = worker.call(action, kv.txn(txn), conditional, ended::write).await.ok()?;
     let there = match done.results.first() {
         _ if done.succeeded => Some(value),
-        Some(ringfence_client::OpResult::Range(found)) => {
-            found.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned())
-        }
+        Some(ringfence_client::OpResult::Range(found)) => found.kvs.first().map(|kv| text(&kv.value)),
         _ => None,
     };
     Some((key, there))
@@ -126,10 +124,7 @@ async fn swap(
 async fn put_next(worker: &mut Worker, kv: &Kv, value: String) {
     let prefix = ["q/a-", "q/b-"][worker.below(2)];
     let action = Action::PutNext { prefix: prefix.to_owned(), value: value.clone() };
-    let answer = |done: &PutResult| Answer::Named {
-        key: String::from_utf8_lossy(&done.key).into_owned(),
-        revision: done.revision,
-    };
+    let answer = |done: &PutResult| Answer::Named { key: text(&done.key), revision: done.revision };
     let put = kv.put_with(prefix, value, PutOptions::new().sequential());
     worker.call(action, put, answer, ended::write).await.ok();
 }
@@ -170,8 +165,7 @@ pub(super) fn conditional(done: &ringfence_client::TxnResult) -> Answer {
 /// that its client has seen.
 pub(super) async fn compactor(mut worker: Worker) {
     while !worker.stopped() {
-        let pause = worker.time(300.0, 10_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(300.0, 10_000.0).await;
         let behind = draw::count(&mut worker.rng, 1, 300);
         let revision = testbed::forgettable(&worker.common.testbed, worker.seen().saturating_sub(behind));
         if revision == 0 || worker.stopped() {

@@ -190,8 +190,7 @@ fn believe(worker: &Worker, wanted: &Wanted, guard: &LockGuard) -> bool {
 /// A worker that releases locks by force, as operators do when a program hangs.
 pub(super) async fn breaker(mut worker: Worker) {
     while !worker.stopped() {
-        let pause = worker.time(300.0, 10_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(300.0, 10_000.0).await;
         let number = worker.common.weights.locks.len();
         let lock = name(worker.below(number));
         let locks = worker.client().locks();
@@ -232,8 +231,7 @@ async fn leave(worker: &mut Worker, wanted: &Wanted, guard: LockGuard) -> bool {
 
 /// Writes with a token that may no longer own its lock.
 async fn late(worker: &mut Worker, lock: &str, token: u64) {
-    let pause = worker.time(1.0, 2_000.0);
-    worker.stop().sleep(pause).await;
+    worker.rest(1.0, 2_000.0).await;
     match worker.chance(0.5) {
         true => fenced_put(worker, lock, token).await,
         false => write_register(worker, lock, token).await,

@@ -31,8 +31,7 @@ pub(super) async fn watcher(mut worker: Worker) {
         if next > 0 && worker.chance(0.7) {
             resume = Some(WatchPlan { from: next, snapshot: false, ..plan });
         }
-        let pause = worker.time(1.0, 3_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(1.0, 3_000.0).await;
     }
 }
 
@@ -114,8 +113,7 @@ async fn watch(worker: &mut Worker, plan: &WatchPlan, enduring: bool, slow_ms: f
             Some(Err(_)) | None => return reading.watcher.next_revision(),
         }
         if slow_ms > 0.0 {
-            let pause = worker.time(slow_ms / 10.0, slow_ms);
-            worker.stop().sleep(pause).await;
+            worker.rest(slow_ms / 10.0, slow_ms).await;
         }
     }
 }

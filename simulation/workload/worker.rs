@@ -148,10 +148,7 @@ impl Worker {
     /// Picks a random server.
     pub(super) fn any_server(&mut self) -> Option<u64> {
         let servers = self.common.testbed.servers();
-        match servers.len() {
-            0 => None,
-            number => servers.get(self.rng.random_range(0..number)).copied(),
-        }
+        servers.get(self.below(servers.len())).copied()
     }
 
     /// Returns a value that is unique in the world.
@@ -182,6 +179,12 @@ impl Worker {
         self.shared.seen.load(Ordering::Relaxed)
     }
 
+    /// Sleeps for a random time between these bounds, or until the workers must stop.
+    pub(super) async fn rest(&mut self, low_ms: f64, high_ms: f64) {
+        let pause = self.time(low_ms, high_ms);
+        self.stop().sleep(pause).await;
+    }
+
     /// Pauses between two calls: usually about as long as the weights say, sometimes not at all.
     pub(super) async fn pause(&mut self) {
         if self.chance(0.15) {
@@ -189,8 +192,7 @@ impl Worker {
         }
         let usual = self.common.weights.pause_ms();
         // These bounds give a mean close to the usual pause.
-        let pause = self.time(usual / 8.0, usual * 3.0);
-        self.stop().sleep(pause).await;
+        self.rest(usual / 8.0, usual * 3.0).await;
     }
 
     /// Makes a call, and records it. `answer` converts the call's result, and `failed` converts its

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use ringfence_core::{State, snapshot::Record};
 use ringfence_probes::{Bug, bugs};
 
-use crate::{history::Entry, report::words};
+use crate::{
+    history::{Entry, text},
+    report::words,
+};
 
 /// Maximum number of differences reported.
 const LINES_MAX: usize = 6;
@@ -67,7 +70,6 @@ pub(super) fn of_entries((one, here): (u64, &Entry), (other, there): (u64, &Entr
 
 /// Splits a state into named parts, each with its contents as text.
 fn parts(state: &State) -> BTreeMap<String, String> {
-    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut parts = BTreeMap::new();
     let mut add = |part: String, holds: String| drop(parts.insert(part, holds));
     // Unreadable records aren't compared.

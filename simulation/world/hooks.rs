@@ -141,11 +141,9 @@ impl World {
         }
     }
 
-    /// Counts an event on a server, and sends the event to all subscribers.
+    /// Sends an event on a server to all subscribers.
     pub(crate) fn emit(&self, id: u64, happening: Happening) {
         let now = self.recorder().now();
-        let mut inner = self.inner();
-        *inner.happened.entry(happening).or_default() += 1;
-        inner.listeners.retain(|listener| listener.send((now, id, happening)).is_ok());
+        self.inner().listeners.retain(|listener| listener.send((now, id, happening)).is_ok());
     }
 }

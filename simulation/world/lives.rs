@@ -27,30 +27,10 @@ use crate::{
 
 impl World {
     pub(super) fn add_server(&self, id: u64, join: bool) {
-        let disk = MemoryDisk::new();
-        disk.set_sync_time(self.plan().sync_time);
-        self.add_machine(Machine::Server(id), format!("server {id}"), ip(id));
         // New machines get the newest version.
-        let level = self.newest_level();
-        let server = ServerMachine {
-            disk,
-            life: 0,
-            up: false,
-            paused: false,
-            off: false,
-            join,
-            stop: None,
-            failure: None,
-            excused: false,
-            rotten: false,
-            damaged: false,
-            misapplies: false,
-            setup: Setup::Member,
-            level,
-            service: None,
-            node: None,
-            replica: None,
-        };
+        let server = ServerMachine { join, level: self.newest_level(), ..ServerMachine::default() };
+        server.disk.set_sync_time(self.plan().sync_time);
+        self.add_machine(Machine::Server(id), format!("server {id}"), ip(id));
         self.inner().servers.insert(id, server);
         self.boot(id);
     }
@@ -102,11 +82,6 @@ impl World {
         self.inner().servers.get(&id).is_some_and(|server| server.up)
     }
 
-    #[must_use]
-    pub fn is_paused(&self, id: u64) -> bool {
-        self.inner().servers.get(&id).is_some_and(|server| server.paused)
-    }
-
     /// Returns the error with which the server last exited, if any.
     #[must_use]
     pub fn failure(&self, id: u64) -> Option<String> {
@@ -130,12 +105,7 @@ impl World {
     /// Cuts a server's power. Unsynced writes are lost, except for `kept`. Returns false if the
     /// server was already down.
     pub fn kill(&self, id: u64, kept: Kept) -> bool {
-        let Some((disk, up)) = self.inner().servers.get(&id).map(|server| (server.disk.clone(), server.up)) else {
-            return false;
-        };
-        if !up {
-            return false;
-        }
+        let Some(disk) = self.disk(id).filter(|_| self.is_up(id)) else { return false };
         if kept != Kept::All && disk.unsynced() > 0 {
             hit(marks::WRITES_LOST);
             if self.leader() == Some(id) {

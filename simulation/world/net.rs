@@ -90,12 +90,6 @@ impl World {
         self.inner().net.troubled.clone()
     }
 
-    /// Returns the number of directed links that are cut now.
-    #[must_use]
-    pub fn cuts(&self) -> usize {
-        self.inner().net.cut.len()
-    }
-
     /// Returns the links between servers that are cut or slow, with the delays of the slow ones.
     #[must_use]
     pub fn broken_links(&self) -> Vec<(u64, u64, Option<Duration>)> {

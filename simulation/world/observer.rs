@@ -15,7 +15,7 @@ use ringfence_probes::{
 use ringfence_replica::{Observer, Replica};
 
 use super::{World, difference};
-use crate::history::{Applied, Entry, Mode, Version};
+use crate::history::{Applied, Entry, Mode, Version, text};
 
 /// A session with less time left than this is about to expire.
 const NEAR_END_MS: u64 = 300;
@@ -178,8 +178,4 @@ fn claimed(reply: &Reply) -> Option<(String, u64, u64, Mode)> {
         ringfence_core::Mode::Semaphore(permits) => Mode::Permits(permits),
     };
     Some((text(&claim.name), claim.session.0, claim.token, mode))
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }

@@ -9,6 +9,7 @@ use ringfence_core::{Outcome, Span, State, query::EndOf};
 use crate::history::{
     Recorder,
     redis::{KeyState, PREFIX, Stored, Value},
+    text,
 };
 
 const DATABASE: &str = "redis/0/";
@@ -43,10 +44,6 @@ impl RedisKeys {
 
 fn name(key: &[u8]) -> Option<String> {
     key.strip_prefix(DATABASE.as_bytes()).map(text)
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Decodes a value. Anything but a hash of counters or a sorted set counts as a string.

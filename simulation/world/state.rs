@@ -44,8 +44,6 @@ pub(super) struct Inner {
     pub(super) drift: BTreeMap<Machine, Drift>,
     pub(super) net: Net,
     pub(super) listeners: Vec<mpsc::UnboundedSender<(Time, u64, Happening)>>,
-    /// The count of each kind of event.
-    pub(super) happened: BTreeMap<Happening, u64>,
     /// Caches the term of each log record, by the record's index and hash. Most records recur in
     /// the next sample and on the next disk.
     pub(super) terms: BTreeMap<(u64, u64), u64>,
@@ -57,6 +55,7 @@ pub(super) struct Inner {
 }
 
 /// A server's machine.
+#[derive(Default)]
 pub(super) struct ServerMachine {
     pub(super) disk: MemoryDisk,
     pub(super) life: u32,
@@ -135,7 +134,6 @@ impl World {
             drift: BTreeMap::new(),
             net: Net::new(plan),
             listeners: Vec::new(),
-            happened: BTreeMap::new(),
             terms: BTreeMap::new(),
             states: FirstStates::default(),
             redis_keys: RedisKeys::default(),
@@ -200,12 +198,6 @@ impl World {
         let (sender, receiver) = mpsc::unbounded_channel();
         self.inner().listeners.push(sender);
         receiver
-    }
-
-    /// Returns the count of each kind of event so far.
-    #[must_use]
-    pub fn happened(&self) -> BTreeMap<Happening, u64> {
-        self.inner().happened.clone()
     }
 
     /// Sets the drift of a machine's clock from now on, in parts per million of true time. A

@@ -138,9 +138,7 @@ async fn work(id: ClientId, client: Client, shared: Arc<Shared>) {
         record_put(&shared.recorder, id, &client.kv(), &key, &format!("{id}-{turn}")).await;
         // Record the session as 0. The client library opens the lock's session internally, so the
         // real id is known only from the log.
-        let (lock, suffix) = (LOCK.to_owned(), String::new());
-        let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
-        let call = shared.recorder.call(id, action);
+        let call = shared.recorder.call(id, Action::acquire(LOCK, Mode::Exclusive, 0));
         let taken = client.lock(LOCK).ttl(TTL).wait(Duration::from_secs(10)).acquire().await;
         let guard = match taken {
             Ok(guard) => {

@@ -43,8 +43,7 @@ mod tests {
     /// Builds a history in which the log grants a lock at 100 ms. The holder learns of the grant at
     /// 150 ms, and has a limit of 1 s.
     fn held(valid_ms: u64, interrupted_ms: u64, renewed_ms: u64) -> History {
-        let mut history = calls(vec![]);
-        log(&mut history, vec![(100 * MS, claims("l", 7, 1, Mode::Exclusive, true))]);
+        let mut history = of_log(vec![(100 * MS, claims("l", 7, 1, Mode::Exclusive, true))]);
         let (acquired, valid_until, interrupted) = (150 * MS, valid_ms * MS, Some(interrupted_ms * MS));
         let hold = LimitedHold { lock: "l".into(), token: 1, limit_ms: 1_000, acquired, valid_until, interrupted };
         history.coordination.holds.push(hold);

@@ -84,8 +84,7 @@ mod tests {
     /// Builds a history that applies these entries at the times 10, 20 and so on. A call that
     /// acquires a set of locks receives `tokens` at time 35.
     fn granted(entries: Vec<Entry>, tokens: &[u64]) -> History {
-        let mut history = calls(vec![]);
-        log(&mut history, (1..).map(|n| n * 10).zip(entries).collect());
+        let mut history = of_log((1..).map(|n| n * 10).zip(entries).collect());
         history.coordination.sets.push(set(1, Some(35), tokens));
         history
     }

@@ -154,9 +154,10 @@ fn a_key_must_expire_on_time() {
             Txn { then: vec![expiring], ..Txn::default() },
             Txn { compare, then: vec![put("b", "y")], otherwise: vec![put("b", "never")] },
         ];
-        let mut history = calls(txns.map(|txn| call(1, 1, 2, Action::Txn { txn }, Ended::Unknown)).into());
-        log(&mut history, vec![at(100, entry(&[kept("a", "x", 1, 1, 1)])), next]);
-        history
+        with_log(
+            txns.map(|txn| call(1, 1, 2, Action::Txn { txn }, Ended::Unknown)).into(),
+            vec![at(100, entry(&[kept("a", "x", 1, 1, 1)])), next],
+        )
     };
     let (expired, wrote) = (|| changes(&[version(2, "a", None)]), |value| entry(&[kept("b", value, 2, 2, 1)]));
     accepts(check, &followed_by(at(150, expired())));

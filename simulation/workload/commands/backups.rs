@@ -27,8 +27,7 @@ type Failure = Box<dyn std::error::Error>;
 
 pub(in crate::workload) async fn archivist(mut worker: Worker) {
     while !worker.stopped() {
-        let pause = worker.time(300.0, 15_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(300.0, 15_000.0).await;
         let Some(server) = worker.any_server() else { continue };
         let client = worker.at(server);
         let open = worker.recorder().call(worker.me(), Action::Backup);

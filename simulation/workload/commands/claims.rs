@@ -51,13 +51,7 @@ async fn one_turn(worker: &mut Worker, session: &Session) -> bool {
     let lock = locks::name(worker.below(number));
     // Format the key as etcd's Go client does, without leading zeros.
     let wanted = Wanted { key: format!("{lock}/{:x}", session.id()).into(), lock, session };
-    let action = Action::Acquire {
-        lock: wanted.lock.clone(),
-        mode: Mode::Exclusive,
-        session: session.id(),
-        suffix: String::new(),
-        only_if_free: false,
-    };
+    let action = Action::acquire(&wanted.lock, Mode::Exclusive, session.id());
     let open = worker.recorder().call(worker.me(), action);
     match join(worker, &wanted).await {
         Ok(token) if granted(worker, &wanted, token).await => {
@@ -109,8 +103,7 @@ async fn granted(worker: &mut Worker, wanted: &Wanted<'_>, token: u64) -> bool {
         if answer.is_ok_and(|answer| answer.owner) {
             return true;
         }
-        let pause = worker.time(20.0, 300.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(20.0, 300.0).await;
     }
     false
 }

@@ -20,14 +20,14 @@ pub(in crate::workload) async fn straggler(mut worker: Worker) {
     while !worker.stopped() {
         worker.stop().or(resend_writes(&mut worker)).await;
         worker.stop().or(reopen(&mut worker)).await;
-        rest(&mut worker, 2_000.0, 15_000.0).await;
+        worker.rest(2_000.0, 15_000.0).await;
     }
 }
 
 /// A worker that lets more sessions expire at once than one entry can end.
 pub(in crate::workload) async fn crowd(mut worker: Worker) {
     for _ in 0..CROWDS_MAX {
-        rest(&mut worker, 2_000.0, 15_000.0).await;
+        worker.rest(2_000.0, 15_000.0).await;
         let caller = worker.new_direct_caller();
         let opened = caller.ask(|service| async move {
             let open = |_| service.open_session(SHORT_TTL_MS, String::new(), None);
@@ -45,12 +45,12 @@ pub(in crate::workload) async fn crowd(mut worker: Worker) {
 async fn resend_writes(worker: &mut Worker) {
     let session = random_session_id();
     while !open(worker, session, LONG_TTL_MS).await {
-        rest(worker, 500.0, 2_000.0).await;
+        worker.rest(500.0, 2_000.0).await;
     }
     let first = 1 + worker.below(100) as u64;
     for ahead in [0, REMEMBERED - 1, 0, REMEMBERED, 0] {
         write(worker, RequestId { session, sequence: first + ahead }).await;
-        rest(worker, 10.0, 1_500.0).await;
+        worker.rest(10.0, 1_500.0).await;
     }
 }
 
@@ -80,15 +80,10 @@ async fn reopen(worker: &mut Worker) {
     let put = |key: &'static str| Op::Put(Put { session: Some(session), ..Put::new(key, worker.value()) });
     let then = vec![put("g/0"), put("g/1")];
     drop(worker.propose(Command::Txn(Txn { then, ..Txn::default() })).await);
-    rest(worker, SHORT_TTL_MS as f64, 2.0 * SHORT_TTL_MS as f64).await;
+    worker.rest(SHORT_TTL_MS as f64, 2.0 * SHORT_TTL_MS as f64).await;
     open(worker, session, SHORT_TTL_MS).await;
 }
 
 async fn open(worker: &mut Worker, session: SessionId, ttl_ms: u64) -> bool {
     worker.propose(Command::OpenSession(OpenSession::new(session, ttl_ms, "straggler"))).await.is_ok()
-}
-
-async fn rest(worker: &mut Worker, low_ms: f64, high_ms: f64) {
-    let pause = worker.time(low_ms, high_ms);
-    worker.stop().sleep(pause).await;
 }

@@ -18,8 +18,7 @@ pub(in crate::workload) async fn operator(mut worker: Worker) {
     let semaphores = semaphores.filter(|(_, sharing)| matches!(sharing, Sharing::Permits(_)));
     let semaphores: Vec<String> = semaphores.map(|(number, _)| locks::name(number)).collect();
     while !worker.stopped() {
-        let pause = worker.time(100.0, 8_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(100.0, 8_000.0).await;
         let lock = semaphores.get(worker.below(semaphores.len())).cloned();
         match lock.filter(|_| worker.chance(0.7)) {
             Some(lock) => set_permits(&mut worker, lock).await,

@@ -39,8 +39,7 @@ pub(in crate::workload) async fn repeater(mut worker: Worker) {
                 }
             }
         }
-        let pause = worker.time(50.0, 500.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(50.0, 500.0).await;
     }
 }
 
@@ -51,8 +50,7 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
     let command = Command::Txn(Txn { then: vec![Op::Put(Put::new(key.clone(), value.clone()))], ..Txn::default() });
     let call = worker.recorder().call(worker.me(), Action::PutOn { terms: Terms::Allowed, key, value });
     let first = written(caller_as(worker, WRITER).write(command.clone(), Some(id)).await);
-    let pause = worker.time(50.0, 1_500.0);
-    worker.stop().sleep(pause).await;
+    worker.rest(50.0, 1_500.0).await;
     let second = written(caller_as(worker, WRITER).write(command, Some(id)).await);
     let caller = caller_as(worker, WRITER);
     let renewed = caller.ask(move |service| async move { service.renew(vec![id.session]).await }).await;
@@ -73,8 +71,7 @@ async fn write_twice(worker: &mut Worker, id: RequestId) -> bool {
 /// writes in it.
 pub(in crate::workload) async fn intruder(mut worker: Worker) {
     while !worker.stopped() {
-        let pause = worker.time(200.0, 3_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(200.0, 3_000.0).await;
         let session = SessionId(worker.common.users_session.load(Ordering::Relaxed));
         if session.0 == 0 {
             continue;

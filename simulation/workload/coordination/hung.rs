@@ -24,8 +24,7 @@ const HANGS_FOR: Duration = Duration::from_secs(4);
 pub(in crate::workload) async fn hung_holder(mut worker: Worker) {
     while !worker.stopped() {
         worker.stop().or(one_turn(&mut worker)).await;
-        let pause = worker.time(500.0, 8_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(500.0, 8_000.0).await;
     }
 }
 

@@ -24,10 +24,8 @@ pub(super) struct OpenSet {
 impl OpenSet {
     pub fn begin(worker: &Worker, locks: &[Wanted], session: u64) -> Self {
         let (recorder, client) = (worker.recorder(), worker.me());
-        let calls = locks.iter().map(|Wanted { lock, mode }| {
-            let (lock, mode) = (lock.clone(), *mode);
-            recorder.call(client, Action::Acquire { lock, mode, session, suffix: String::new(), only_if_free: false })
-        });
+        let calls =
+            locks.iter().map(|wanted| recorder.call(client, Action::acquire(&wanted.lock, wanted.mode, session)));
         let (start, locks) = (recorder.now(), locks.iter().map(|wanted| wanted.lock.clone()).collect());
         let set = SetCall { client, start, end: None, locks, tokens: Vec::new(), is_left_waiting: false };
         Self { set: recorder.push(|history| &mut history.coordination.sets, set), calls: calls.collect() }

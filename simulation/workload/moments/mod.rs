@@ -86,8 +86,7 @@ pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
 impl Worker {
     /// Pauses between two iterations of a worker's loop. Returns false once the worker must stop.
     async fn rests(&mut self, low_ms: f64, high_ms: f64) -> bool {
-        let pause = self.time(low_ms, high_ms);
-        self.stop().sleep(pause).await;
+        self.rest(low_ms, high_ms).await;
         !self.stopped()
     }
 

@@ -45,8 +45,7 @@ pub(in crate::workload) async fn listener(mut worker: Worker) {
         let election = elections::name(worker.below(worker.common.weights.elections as usize));
         let (caller, life, observer) = (worker.new_grpc_caller(), worker.time(2_000.0, 30_000.0), worker.rng.random());
         worker.stop().or(tokio::time::timeout(life, listen(&worker, caller, election, observer))).await;
-        let pause = worker.time(100.0, 1_000.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(100.0, 1_000.0).await;
     }
 }
 

@@ -14,6 +14,7 @@ use crate::{
     history::{
         Account, Action, Answer, Ended, Look, Read,
         looks::{self, MORE},
+        text,
     },
     workload::worker::Worker,
 };
@@ -136,10 +137,6 @@ where
             None
         }
     }
-}
-
-fn text(bytes: &[u8]) -> String {
-    String::from_utf8_lossy(bytes).into_owned()
 }
 
 impl GrpcCaller {

@@ -97,8 +97,7 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
             let way = if worker.chance(0.5) { Way::Acquire } else { Way::LockService };
             while let Some(place) = take(&mut worker, &lease, way, "m/1".to_owned(), LONG_PATIENCE).await.ok().flatten()
             {
-                let pause = worker.time(200.0, 600.0);
-                worker.stop().sleep(pause).await;
+                worker.rest(200.0, 600.0).await;
                 // Send the release to the leader, so that the next waiter is granted the lock even
                 // while a waiter's member is cut off.
                 let any = worker.new_grpc_caller();
@@ -109,8 +108,7 @@ pub(in crate::workload) async fn patient_contender(mut worker: Worker) {
                 }
             }
         }
-        let pause = worker.time(50.0, 500.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(50.0, 500.0).await;
     }
 }
 

@@ -24,8 +24,7 @@ pub(in crate::workload) async fn subscriber(mut worker: Worker) {
     while !worker.stopped() {
         let (server, life) = (worker.any_server().unwrap_or(1), worker.time(500.0, 30_000.0));
         worker.stop().or(timeout(life, listen(&worker, server))).await;
-        let pause = worker.time(20.0, 500.0);
-        worker.stop().sleep(pause).await;
+        worker.rest(20.0, 500.0).await;
     }
 }
 

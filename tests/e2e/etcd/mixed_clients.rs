@@ -66,9 +66,7 @@ async fn work(id: ClientId, etcd: Etcd, way: Way, name: &'static str, shared: Ar
             continue;
         };
         let session = lease.id.unsigned_abs();
-        let (lock, suffix) = (name.to_owned(), String::new());
-        let action = Action::Acquire { lock, mode: Mode::Exclusive, session, suffix, only_if_free: false };
-        let call = shared.recorder.call(id, action);
+        let call = shared.recorder.call(id, Action::acquire(name, Mode::Exclusive, session));
         match etcd.acquire(way, name, &lease).await {
             Ok(held) => {
                 call.end(Ended::Ok(Answer::Token { token: held.token }));
@@ -121,9 +119,7 @@ async fn own(id: ClientId, turn: u64, etcd: &Etcd, name: &str, held: Held, lease
 /// Runs a native client that campaigns, leads and resigns in a loop.
 async fn lead(id: ClientId, client: Client, shared: Arc<Shared>) {
     while !shared.is_stopping() {
-        let (lock, suffix) = (ELECTION.to_owned(), String::new());
-        let action = Action::Acquire { lock, mode: Mode::Exclusive, session: 0, suffix, only_if_free: false };
-        let call = shared.recorder.call(id, action);
+        let call = shared.recorder.call(id, Action::acquire(ELECTION, Mode::Exclusive, 0));
         let latch = client.latch(ELECTION).ttl(Duration::from_secs(2)).start();
         let Ok(token) = latch.wait_for_leadership().await else {
             call.end(Ended::Unknown);
