@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 use crate::{
     binary,
-    certs::{Authority, CERTS, LOCAL_NAMES, Validity},
+    certs::Authority,
     cluster::Cluster,
     error::ClusterError,
     node::{Lifetime, Node},
@@ -203,13 +203,7 @@ impl Builder {
             true => place(self.nodes, self.ports)?,
             false => (self.members, Vec::new()),
         };
-        let authority = if self.tls {
-            let authority = Authority::open(&directory.join(CERTS))?;
-            authority.sign_all(members.len(), &LOCAL_NAMES, Validity::Days(365))?;
-            Some(authority)
-        } else {
-            None
-        };
+        let authority = self.tls.then(|| Authority::for_cluster(&directory, members.len())).transpose()?;
         let mut nodes = Vec::with_capacity(members.len());
         for mut settings in NodeSettings::of_members(&self.name, &members, &directory) {
             if self.zookeeper {
@@ -254,19 +248,14 @@ impl Builder {
     }
 }
 
-fn place(nodes: usize, ports: Ports) -> Result<(Vec<MemberSettings>, Vec<ReservedPort>), ClusterError> {
+/// Gives the members their ports. Free ports stay reserved until the second value is dropped.
+pub(crate) fn place(nodes: usize, ports: Ports) -> Result<(Vec<MemberSettings>, Vec<ReservedPort>), ClusterError> {
     match ports {
         Ports::From { client, peer } => Ok((members_from(nodes, client, peer), Vec::new())),
         Ports::Auto => {
             let reserved = ports::reserve(nodes * 2)?;
-            let pairs = reserved.chunks_exact(2);
-            let members = (1..)
-                .zip(pairs)
-                .filter_map(|(id, pair)| match pair {
-                    [client, peer] => Some(member_on(id, client.number(), peer.number())),
-                    _ => None,
-                })
-                .collect();
+            let pairs = (1..).zip(reserved.chunks_exact(2));
+            let members = pairs.map(|(id, pair)| member_on(id, pair[0].number(), pair[1].number())).collect();
             Ok((members, reserved))
         }
     }

@@ -93,6 +93,13 @@ impl Authority {
         Ok(Self { directory: directory.to_owned(), issuer: Issuer::new(authority(&pair)?, pair) })
     }
 
+    /// Opens the CA in a local cluster's directory, and signs all certificates for a year.
+    pub(crate) fn for_cluster(directory: &Path, nodes: usize) -> Result<Self, ClusterError> {
+        let authority = Self::open(&directory.join(CERTS))?;
+        authority.sign_all(nodes, &LOCAL_NAMES, Validity::Days(365))?;
+        Ok(authority)
+    }
+
     /// The path of the CA's certificate.
     pub fn ca(&self) -> PathBuf {
         self.directory.join("ca.pem")

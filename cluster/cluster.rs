@@ -54,14 +54,15 @@ impl Cluster {
         temporary: Option<TempDir>,
         reserved: Vec<ReservedPort>,
     ) -> Self {
-        let last_id = last(&nodes);
+        let last_id = nodes.iter().map(Node::id).max().unwrap_or(0);
         Self { nodes, directory, temporary, reserved, owned: true, last_id }
     }
 
     /// Creates a cluster whose processes keep running after the `Cluster` is dropped.
     pub(crate) fn persistent(nodes: Vec<Node>, directory: PathBuf) -> Self {
-        let last_id = last(&nodes);
-        Self { nodes, directory, temporary: None, reserved: Vec::new(), owned: false, last_id }
+        let mut cluster = Self::new(nodes, directory, None, Vec::new());
+        cluster.owned = false;
+        cluster
     }
 
     /// All nodes, sorted by id.
@@ -297,10 +298,6 @@ impl Cluster {
         let failed = ended.into_iter().find(|end| !matches!(end, Ok(()) | Err(ClusterError::NotRunning { .. })));
         failed.unwrap_or(Ok(()))
     }
-}
-
-fn last(nodes: &[Node]) -> u64 {
-    nodes.iter().map(Node::id).max().unwrap_or(0)
 }
 
 /// Returns the leader that this node follows, or the reason why the node isn't ready.

@@ -14,14 +14,14 @@ use std::{
 
 use crate::{
     binary,
-    builder::{CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, REDIS_PORT_FIRST, ZOOKEEPER_PORT_FIRST},
-    certs::{Authority, CERTS, LOCAL_NAMES, Validity},
+    builder::{CLIENT_PORT_FIRST, NODES_MAX, PEER_PORT_FIRST, Ports, REDIS_PORT_FIRST, ZOOKEEPER_PORT_FIRST, place},
+    certs::Authority,
     cluster::Cluster,
     error::ClusterError,
     node::{Lifetime, Node},
     ports,
     process::Condition,
-    settings::{CLIENT_TLS_CERT, MemberSettings, NodeSettings, member_on, members_from},
+    settings::{CLIENT_TLS_CERT, MemberSettings, NodeSettings, members_from},
 };
 
 /// The default directory of the editable configuration files.
@@ -163,13 +163,7 @@ impl Place {
             let message = format!("{CLIENT_TLS_CERT} is there already; leave --tls out");
             return Err(ClusterError::Settings { path: self.file(own.node_id), message });
         }
-        let authority = if tls {
-            let authority = Authority::open(&self.directory.join(CERTS))?;
-            authority.sign_all(nodes.len(), &LOCAL_NAMES, Validity::Days(365))?;
-            Some(authority)
-        } else {
-            None
-        };
+        let authority = tls.then(|| Authority::for_cluster(&self.directory, nodes.len())).transpose()?;
         for mut settings in nodes {
             fit_to_server(&mut settings);
             if let Some(authority) = &authority {
@@ -202,7 +196,7 @@ impl Place {
         let members = match (ports, asked) {
             (Some(ports), asked) => {
                 let count = if written.is_empty() { NODES_DEFAULT } else { written.len() };
-                members_on(asked.unwrap_or(count), ports)?
+                place(asked.unwrap_or(count), ports)?.0
             }
             (None, asked) if !written.is_empty() && asked.is_none_or(|asked| asked == written.len()) => {
                 return Ok(written);
@@ -351,18 +345,6 @@ impl Place {
 
     fn node_directory(&self, id: u64) -> PathBuf {
         node_directory(&self.directory, id)
-    }
-}
-
-fn members_on(count: usize, ports: Ports) -> Result<Vec<MemberSettings>, ClusterError> {
-    match ports {
-        Ports::From { client, peer } => Ok(members_from(count, client, peer)),
-        Ports::Auto => {
-            let reserved = ports::reserve(count * 2)?;
-            let (client, peer) = reserved.split_at(count);
-            let pairs = client.iter().zip(peer);
-            Ok((1..).zip(pairs).map(|(id, (client, peer))| member_on(id, client.number(), peer.number())).collect())
-        }
     }
 }
 

@@ -92,18 +92,8 @@ impl Node {
         let mut other = self.settings.other.clone();
         // Don't copy this node's extra listen addresses, because two nodes can't share a port.
         other.retain(|key, _| !key.ends_with("_listen"));
-        let settings = NodeSettings {
-            cluster: self.settings.cluster.clone(),
-            node_id: member.id,
-            data_dir: own.join("data"),
-            client_listen: member.client_address.clone(),
-            client_address: member.client_address.clone(),
-            peer_listen: member.peer_address.clone(),
-            peer_address: member.peer_address.clone(),
-            join: true,
-            other,
-            members: Vec::new(),
-        };
+        let alone = NodeSettings::of_members(&self.settings.cluster, std::slice::from_ref(member), directory).remove(0);
+        let settings = NodeSettings { join: true, other, members: Vec::new(), ..alone };
         fs::create_dir_all(&own).map_err(|error| ClusterError::io("create", &own, error))?;
         let config = own.join("config.toml");
         settings.save(&config)?;
