@@ -69,12 +69,6 @@ impl Control {
         Ok(control)
     }
 
-    /// The file's path.
-    #[must_use]
-    pub fn file(&self) -> &Path {
-        &self.file
-    }
-
     /// Changes the faults.
     ///
     /// # Errors

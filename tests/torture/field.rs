@@ -10,7 +10,7 @@ use std::{
 };
 
 use ringfence_simulation::{
-    history::{ClientId, Machine, Recorder, Server, Time, term},
+    history::{ClientId, Recorder, Server, Time, term},
     schedule::Happening,
     testbed::Processes,
 };
@@ -57,13 +57,6 @@ impl Field {
             told_up_to: AtomicU64::new(0),
             listeners: Mutex::default(),
         })
-    }
-
-    /// All machines that a fault can strike.
-    #[must_use]
-    pub fn machines(&self) -> Vec<Machine> {
-        let servers = self.servers.ids().into_iter().map(Machine::Server);
-        servers.chain(self.clients.keys().copied().map(Machine::Client)).collect()
     }
 
     /// Stops all client machines and the watcher's machine, and ends their tasks.

@@ -107,12 +107,7 @@ impl ProcessTarget {
     /// If injecting a fault has failed, records that as a test failure. Otherwise a round could
     /// pass only because its fault didn't happen.
     fn must<T>(&self, what: &'static str, done: Result<T>) -> Option<T> {
-        let error = match done {
-            Ok(done) => return Some(done),
-            Err(error) => error,
-        };
-        self.field.servers.broken(what, format!("{error:#}"));
-        None
+        done.inspect_err(|error| self.field.servers.broken(what, format!("{error:#}"))).ok()
     }
 }
 

@@ -80,8 +80,7 @@ async fn main() -> Result<()> {
     let mut controls = Vec::new();
     for id in 1..=NODES {
         let file = directory.path().join(format!("control-{id}"));
-        let assignment = format!("{}={}", control::VARIABLE, file.display());
-        builder = builder.through(id, vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display()), assignment]);
+        builder = builder.through(id, control::preloading(&library, &file));
         controls.push(Control::make(file)?);
     }
     let cluster = builder.start().await?;

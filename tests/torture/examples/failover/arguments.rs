@@ -1,10 +1,10 @@
 //! Parses the command line.
 
-use anyhow::{Context, Result, bail};
+use clap::{Parser, builder::RangedU64ValueParser, value_parser};
 
 /// The default number of failovers.
 const TIMES: usize = 30;
-const TIMES_MAX: usize = 10_000;
+const TIMES_MAX: u64 = 10_000;
 const MINUTES_MAX: u64 = 7 * 24 * 60;
 
 /// How the cluster loses its leader.
@@ -15,66 +15,46 @@ pub enum How {
     CutOff,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Parser)]
+#[command(args_override_self = true)]
 pub struct Arguments {
-    pub how: How,
+    #[arg(long, group = "way")]
+    stop: bool,
+    #[arg(long, group = "way")]
+    partition: bool,
+    #[arg(default_value_t = TIMES, value_parser = RangedU64ValueParser::<usize>::new().range(1..=TIMES_MAX))]
     pub times: usize,
+    #[arg(long)]
     pub tight: bool,
+    #[arg(long)]
     pub json: bool,
     /// Observe each failover for half as long.
+    #[arg(long)]
     pub brief: bool,
     /// If set, run a full load without faults for this many minutes, instead of measuring
     /// failovers.
+    #[arg(long, group = "way", value_parser = value_parser!(u64).range(1..=MINUTES_MAX))]
     pub undisturbed: Option<u64>,
     /// The run's name, which is part of the names of its networks.
+    #[arg(long, default_value_t = format!("{:x}", std::process::id()))]
     pub name: String,
     /// Only clean up after the run with this name.
+    #[arg(long)]
     pub clean: bool,
 }
 
 impl Arguments {
-    pub fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
-        let mut read = Self {
-            how: How::Killed,
-            times: TIMES,
-            tight: false,
-            json: false,
-            brief: false,
-            undisturbed: None,
-            name: format!("{:x}", std::process::id()),
-            clean: false,
-        };
-        let mut ways = Vec::new();
-        while let Some(word) = words.next() {
-            match (word.as_str(), word.parse()) {
-                ("--json", _) => read.json = true,
-                ("--brief", _) => read.brief = true,
-                ("--tight", _) => read.tight = true,
-                ("--stop", _) => ways.push(How::Stopped),
-                ("--partition", _) => ways.push(How::CutOff),
-                ("--undisturbed", _) => {
-                    let minutes = words.next().and_then(|minutes| minutes.parse().ok());
-                    let minutes = minutes.filter(|minutes| (1..=MINUTES_MAX).contains(minutes));
-                    read.undisturbed =
-                        Some(minutes.with_context(|| format!("--undisturbed needs minutes, from 1 to {MINUTES_MAX}"))?);
-                }
-                ("--name", _) => read.name = words.next().context("--name needs a name")?,
-                ("--clean", _) => read.clean = true,
-                (_, Ok(number @ 1..=TIMES_MAX)) => read.times = number,
-                _ => bail!("{word} isn't understood; scripts/failover -h says what is"),
-            }
+    pub fn how(&self) -> How {
+        match (self.stop, self.partition) {
+            (true, _) => How::Stopped,
+            (_, true) => How::CutOff,
+            _ => How::Killed,
         }
-        match (ways.as_slice(), read.undisturbed) {
-            ([], _) => {}
-            ([how], None) => read.how = *how,
-            _ => bail!("--stop, --partition and --undisturbed exclude each other"),
-        }
-        Ok(read)
     }
 
     /// The name of this scenario in the JSON output.
     pub fn settings(&self) -> &'static str {
-        match (self.how, self.tight) {
+        match (self.how(), self.tight) {
             (How::Killed, false) => "default",
             (How::Killed, true) => "tight",
             (How::Stopped, false) => "asked to stop",

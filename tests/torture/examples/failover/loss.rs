@@ -11,21 +11,13 @@ use crate::arguments::How;
 
 /// Takes nodes out of a cluster in the way that `how` selects, and brings them back.
 pub struct Loss {
-    how: How,
-    cluster: Cluster,
+    pub how: How,
+    pub cluster: Cluster,
     /// The firewall between the servers, if they have their own networks.
-    firewall: Option<Firewall>,
+    pub firewall: Option<Firewall>,
 }
 
 impl Loss {
-    pub fn new(how: How, cluster: Cluster, firewall: Option<Firewall>) -> Self {
-        Self { how, cluster, firewall }
-    }
-
-    pub fn cluster(&self) -> &Cluster {
-        &self.cluster
-    }
-
     /// Kills, stops or cuts off a node.
     pub async fn strike(&self, id: u64) -> Result<()> {
         let node = self.cluster.node(id)?;

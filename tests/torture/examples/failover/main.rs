@@ -17,6 +17,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use clap::Parser as _;
 use ringfence_cluster::{
     Builder, Cluster,
     times::{ms, spread},
@@ -62,7 +63,7 @@ impl Drop for CleanupGuard {
 
 #[tokio::main]
 async fn main() -> Result<ExitCode> {
-    let arguments = Arguments::read(std::env::args().skip(1))?;
+    let arguments = Arguments::parse();
     if arguments.clean {
         clean::networks(&arguments.name);
         return Ok(ExitCode::SUCCESS);
@@ -85,9 +86,9 @@ async fn run(arguments: Arguments) -> Result<()> {
     if let Some(minutes) = arguments.undisturbed {
         return undisturbed::watch(&cluster.start().await?, minutes, &arguments).await;
     }
-    if arguments.how != How::CutOff {
+    if arguments.how() != How::CutOff {
         let cluster = cluster.start().await?;
-        return measure(&arguments, Loss::new(arguments.how, cluster, None)).await;
+        return measure(&arguments, Loss { how: arguments.how(), cluster, firewall: None }).await;
     }
     if let Some(why) = net::why_not() {
         bail!("networks can't be made here ({why}): it needs root, ip, tc and iptables");
@@ -105,21 +106,21 @@ async fn run(arguments: Arguments) -> Result<()> {
     let firewall = Firewall::new(net, servers);
     let measuring = there.handle().spawn(async move {
         let cluster = cluster.start().await?;
-        measure(&arguments, Loss::new(How::CutOff, cluster, Some(firewall))).await
+        measure(&arguments, Loss { how: How::CutOff, cluster, firewall: Some(firewall) }).await
     });
     measuring.await?
 }
 
 /// Measures the requested number of failovers.
 async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
-    let clients = Clients::start(loss.cluster(), CLIENTS, REST).await?;
+    let clients = Clients::start(&loss.cluster, CLIENTS, REST).await?;
     let successes = &clients.successes;
-    let disk = Disk::watch(loss.cluster().directory())?;
+    let disk = Disk::watch(loss.cluster.directory())?;
     let observe_for = if arguments.brief { OBSERVE_FOR / 2 } else { OBSERVE_FOR };
     let mut all = [const { Vec::new() }; 3];
     for number in 1..=arguments.times {
         tokio::time::sleep(SETTLE_FOR).await;
-        let leader = loss.cluster().leader().await?;
+        let leader = loss.cluster.leader().await?;
         successes.clear();
         let begun = Instant::now();
         loss.strike(leader).await?;
@@ -136,7 +137,7 @@ async fn measure(arguments: &Arguments, loss: Loss) -> Result<()> {
             println!("longest without a {what}, ms: {}", spread(all));
         }
     }
-    loss.cluster().stop().await?;
+    loss.cluster.stop().await?;
     Ok(())
 }
 
