@@ -5,8 +5,10 @@ use std::{
     fs::{self, File},
     io::Write as _,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
+use ringfence_client::{Client, Credentials};
 use ringfence_etcd::proto::etcdserverpb::{SnapshotRequest, maintenance_client::MaintenanceClient};
 use ringfence_harness::{TestCluster, cli::Cli};
 use ringfence_proto::v1::ClusterAddLearnerRequest;
@@ -93,4 +95,12 @@ pub fn add_learner_request(cluster: &TestCluster, id: u64) -> ClusterAddLearnerR
     let node = cluster.node(id);
     let (client_address, peer_address) = (node.client_address().to_owned(), node.peer_address().to_owned());
     ClusterAddLearnerRequest { node_id: id, client_address, peer_address }
+}
+
+/// Adds a user with the role of the same name, and returns a client that is logged in as that user.
+pub async fn new_user(cluster: &TestCluster, name: &str) -> Client {
+    let access = cluster.client().await.access();
+    access.add_user(name, Some("secret"), &[name.to_owned()]).await.unwrap();
+    let token = access.login(name, "secret", Duration::ZERO).await.unwrap();
+    cluster.client_builder().credentials(Credentials::token(token)).build().unwrap()
 }

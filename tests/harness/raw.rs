@@ -85,8 +85,7 @@ impl Raw {
     /// # Errors
     /// The server's status.
     pub async fn get(&mut self, key: &str) -> Result<Option<String>, Status> {
-        let request = RangeRequest { key: bytes(key), ..Default::default() };
-        let mut kvs = self.kv.range(request).await?.into_inner().kvs;
+        let mut kvs = self.kv.range(get(key)).await?.into_inner().kvs;
         Ok(kvs.pop().map(|kv| text(&kv.value)))
     }
 
@@ -145,8 +144,7 @@ impl Raw {
     /// # Panics
     /// If the answer has no claim.
     pub async fn try_lock(&mut self, name: &str, session_id: u64) -> Result<Claim, Status> {
-        let request = LockTryAcquireRequest { name: bytes(name), session_id, ..Default::default() };
-        Ok(self.lock.try_acquire(request).await?.into_inner().claim.expect("a grant has a claim"))
+        Ok(self.lock.try_acquire(try_acquire(name, session_id)).await?.into_inner().claim.expect("a grant has a claim"))
     }
 
     /// Owners and waiters of a lock.

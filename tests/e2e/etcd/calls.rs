@@ -20,13 +20,13 @@ use tonic::{Code, Response, Status, transport::Channel};
 struct Calls {
     kv: KvClient<Channel>,
     lease: LeaseClient<Channel>,
+    _cluster: TestCluster,
 }
 
 impl Calls {
-    async fn of(cluster: &TestCluster) -> Self {
-        let endpoint = cluster.endpoints().remove(0);
-        let kv = KvClient::connect(endpoint.clone()).await.unwrap();
-        Self { kv, lease: LeaseClient::connect(endpoint).await.unwrap() }
+    async fn start() -> Self {
+        let (cluster, node) = TestCluster::single().await;
+        Self { kv: KvClient::new(node.channel.clone()), lease: LeaseClient::new(node.channel), _cluster: cluster }
     }
 
     async fn put(&mut self, key: &str, value: &str) -> i64 {
@@ -89,8 +89,7 @@ fn compare(key: &str, result: CompareResult, target: CompareTarget, operand: Tar
 
 #[tokio::test]
 async fn keys_have_the_revisions_and_versions_of_etcd() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     let first = calls.put("a", "1").await;
     assert_eq!(first, 2, "a new cluster is at revision 1");
     assert_eq!(calls.put("a", "1").await, first + 1, "an equal value makes a revision");
@@ -130,8 +129,7 @@ async fn an_empty_cluster_has_a_size() {
 
 #[tokio::test]
 async fn a_range_is_never_truncated_silently() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     let value = "v".repeat(1 << 20);
     for key in ["a", "b", "c", "d", "e"] {
         calls.put(key, &value).await;
@@ -151,8 +149,7 @@ async fn a_range_is_never_truncated_silently() {
 
 #[tokio::test]
 async fn a_transaction_is_one_revision() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     let before = calls.put("t", "b").await;
     let nested = TxnRequest {
         compare: vec![compare("n", CompareResult::Equal, CompareTarget::Version, TargetUnion::Version(1))],
@@ -185,8 +182,7 @@ async fn a_transaction_is_one_revision() {
 
 #[tokio::test]
 async fn refusals_have_the_codes_and_texts_of_etcd() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     let newest = calls.put("a", "1").await;
     let given = PutRequest { ignore_value: true, ..put("a", "2") };
     let leased = PutRequest { ignore_lease: true, lease: 5, ..put("a", "") };
@@ -215,8 +211,7 @@ async fn refusals_have_the_codes_and_texts_of_etcd() {
 
 #[tokio::test]
 async fn leases_behave_as_in_etcd() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     assert_eq!(calls.grant(0, 0).await.unwrap().ttl, 2, "the shortest");
     assert_eq!(refused(calls.grant(9_000_000_001, 0).await), (Code::OutOfRange, "too large lease TTL".to_owned()));
     assert_eq!(calls.grant(60, 7).await.unwrap().id, 7);
@@ -245,8 +240,7 @@ async fn leases_behave_as_in_etcd() {
 
 #[tokio::test]
 async fn a_numbered_write_is_done_once() {
-    let cluster = TestCluster::start(1).await;
-    let mut calls = Calls::of(&cluster).await;
+    let mut calls = Calls::start().await;
     calls.grant(60, 7).await.unwrap();
     let numbered = |metadata: &[(&'static str, &'static str)]| {
         let mut request = tonic::Request::new(put("a", "1"));

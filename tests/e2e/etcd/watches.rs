@@ -37,7 +37,8 @@ impl Stream {
         let cluster = TestCluster::start(1).await;
         let channel = cluster.raw(1).channel;
         let (requests, receiver) = mpsc::unbounded_channel();
-        let mut client = WatchClient::new(channel.clone());
+        // Accept messages of any size, as etcd's own clients do.
+        let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(usize::MAX);
         let opened = client.watch(UnboundedReceiverStream::new(receiver));
         let responses = within("a stream", opened).await.unwrap().into_inner();
         Self { cluster, kv: KvClient::new(channel), requests, responses, early: VecDeque::new() }
@@ -114,7 +115,6 @@ async fn watches_have_ids_and_are_refused_and_cancelled_with_reasons() {
     }
     let canceled = stream.next().await;
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.created), (2, true, false));
-    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -146,7 +146,6 @@ async fn events_carry_previous_values_and_progress_follows_all_events() {
     seen.sort_by_key(|(id, ..)| *id);
     assert_eq!(seen, [(0, deletion.clone(), Some(3)), (1, deletion, None)]);
     assert_eq!((progress.watch_id, progress.header.unwrap().revision), (-1, first + 1));
-    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -170,7 +169,6 @@ async fn a_watch_from_the_compacted_revision_gets_all_its_events() {
     stream.create(all(first)).await;
     let canceled = stream.next().await;
     assert_eq!((canceled.watch_id, canceled.canceled, canceled.compact_revision), (1, true, compacted));
-    drop(stream.cluster);
 }
 
 #[tokio::test]
@@ -181,14 +179,6 @@ async fn a_large_revision_comes_whole_unless_fragments_are_wanted() {
     }
     let delete = DeleteRangeRequest { key: bytes("w/"), range_end: bytes("w0"), ..DeleteRangeRequest::default() };
     let deleted = stream.kv.delete_range(delete).await.unwrap().into_inner().header.unwrap().revision;
-    stream.responses = {
-        // Accept messages of any size, as etcd's own clients do.
-        let channel = stream.cluster.raw(1).channel;
-        let (requests, receiver) = mpsc::unbounded_channel();
-        stream.requests = requests;
-        let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
-        client.watch(UnboundedReceiverStream::new(receiver)).await.unwrap().into_inner()
-    };
     for fragment in [false, true] {
         stream.create(WatchCreateRequest { prev_kv: true, fragment, ..all(deleted) }).await;
         let mut events = Vec::new();

@@ -9,10 +9,9 @@ use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
     load::{CLIENTS, Load, TURNS},
-    raw::Raw,
-    wait::until,
+    raw::describe,
+    wait::{poll, until},
 };
-use ringfence_proto::v1::SessionDescribeRequest;
 
 async fn working() -> (TestCluster, Load) {
     let cluster = TestCluster::start(3).await;
@@ -66,23 +65,13 @@ async fn the_leader_is_paused_for_longer_than_a_session_lives() {
     // Use an unrenewed session as a timer. Once it has expired, the pause has lasted longer than
     // the session's TTL.
     let observer = until("a session to be opened without the old leader", async || other.open(3000).await).await;
-    expired(&mut other, observer).await;
+    let code = async || other.session.describe(describe(observer)).await.err().map(|status| status.code());
+    poll("the session to expire", code, |code| *code == Some(tonic::Code::NotFound)).await;
     load.progress(TURNS).await;
     cluster.node(paused).resume().await.unwrap();
     cluster.wait_node(paused).await.unwrap();
     load.progress(TURNS).await;
     load.check(&cluster).await;
-}
-
-async fn expired(node: &mut Raw, session_id: u64) {
-    until("the session to expire", async || {
-        let describe = SessionDescribeRequest { session_id, ..Default::default() };
-        match node.session.describe(describe).await {
-            Err(status) if status.code() == tonic::Code::NotFound => Ok(()),
-            other => Err(other),
-        }
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

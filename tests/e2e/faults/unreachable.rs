@@ -93,9 +93,7 @@ async fn another_members_address_is_refused_and_the_id_stays_free() {
     let own = (cluster.node(new).client_address().to_owned(), cluster.node(new).peer_address().to_owned());
     until("the new one to answer", async || cluster.raw(new).status().await).await;
     let local = |address: &str| address.replace("127.0.0.1", "LOCALHOST");
-    // Wait for the feature level to be raised. After that, the cluster appends no entries by
-    // itself.
-    cluster.until_status(1, "a raised feature level", |status| status.cluster_level == status.level).await;
+    // The feature level is raised by now, so the cluster appends no entries by itself.
     let log = cluster.raw(1).status().await.unwrap().last_log_index;
     for (client, peer, why) in [
         (client.clone(), own.1.clone(), "node 1"),

@@ -9,7 +9,7 @@ use std::{
 use ringfence_cluster::ports;
 use ringfence_harness::{
     TestCluster, http,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -108,11 +108,8 @@ fn proxy(program: &str, directory: &Path, configuration: &str, arguments: &[&str
 
 /// Waits until a member answers at this address.
 async fn reached(address: &str) {
-    until("the proxy to find a member", async || match http::ask(address, "GET", "/v1/kv").await {
-        Ok(answer) if answer.code == 200 => Ok(()),
-        other => Err(format!("{other:?}")),
-    })
-    .await;
+    let code = async || http::ask(address, "GET", "/v1/kv").await.ok().map(|answer| answer.code);
+    poll("the proxy to find a member", code, |code| *code == Some(200)).await;
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ use ringfence_client::{
 use ringfence_harness::{
     TestCluster,
     raw::{bytes, text},
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_proto::v1::{LockForceReleaseRequest, SessionCloseRequest};
 
@@ -335,11 +335,7 @@ async fn a_run_is_remembered_by_the_clusters_clock() {
     let once = client.once("s").keep(Duration::from_secs(4));
     let OnceTurn::Ours(run) = once.begin(&guard).await.unwrap() else { panic!("nobody has run it") };
     run.finish().await.unwrap();
-    until("the run to be forgotten", async || match client.kv().get(once.mark()).await {
-        Ok(None) => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    poll("the run to be forgotten", async || client.kv().get(once.mark()).await.unwrap(), Option::is_none).await;
     // This caller has held its guard for longer than the cluster keeps the record of the job's
     // success. The caller must get an error, rather than conclude that the job never ran.
     let late = once.begin(&guard).await;

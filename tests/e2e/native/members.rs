@@ -102,14 +102,9 @@ async fn health_and_reflection_are_the_standard_ones() {
     let channel = cluster.raw(1).channel;
     let mut health = HealthClient::new(channel.clone());
     for service in ["", "ringfence.v1.Kv", "ringfence.v1.Lock"] {
-        until("the service to be healthy", async || {
-            let answer = health.check(HealthCheckRequest { service: service.to_owned() }).await;
-            match answer {
-                Ok(answer) if answer.get_ref().status() == ServingStatus::Serving => Ok(()),
-                other => Err(other),
-            }
-        })
-        .await;
+        let request = HealthCheckRequest { service: service.to_owned() };
+        let check = async || health.check(request.clone()).await.ok().map(|answer| answer.get_ref().status());
+        poll("the service to be healthy", check, |status| *status == Some(ServingStatus::Serving)).await;
     }
     let request = ServerReflectionRequest {
         host: String::new(),

@@ -3,7 +3,7 @@
 use ringfence_harness::{
     TestCluster,
     raw::{bytes, describe, put, refusal},
-    wait::{until, within},
+    wait::{poll, within},
 };
 use ringfence_proto::v1::*;
 use tonic::Code;
@@ -35,11 +35,7 @@ async fn renewal_keeps_a_session_alive_and_expiry_deletes_its_keys() {
     let many = SessionRenewRequest { session_ids: vec![id; 1001], request: 11 };
     assert_eq!(refusal(node.session.renew_once(many).await), (Code::InvalidArgument, "LIMIT_EXCEEDED".into()));
 
-    until("the unrenewed session's key to go", async || match node.list("bound/").await {
-        Ok(left) if left.count == 1 => Ok(()),
-        other => Err(other),
-    })
-    .await;
+    poll("one key to expire", async || node.list("bound/").await.unwrap(), |left| left.count == 1).await;
     assert_eq!(refusal(node.session.describe(describe(short)).await), (Code::NotFound, "SESSION_UNKNOWN".into()));
 }
 

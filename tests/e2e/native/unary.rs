@@ -7,17 +7,11 @@ use ringfence_etcd::proto::{
     etcdserverpb::{self, LeaseGrantRequest, LeaseKeepAliveRequest, kv_client::KvClient, lease_client::LeaseClient},
     v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
 };
-use ringfence_harness::{TestCluster, cli::Cli, wait::within};
+use ringfence_harness::{TestCluster, cli::Cli, raw::Raw, wait::within};
 use ringfence_proto::v1;
 use serde_json::Value;
 use tonic::{Code, Request, Status, transport::Channel};
 use tonic_types::StatusExt;
-
-async fn one_member() -> (TestCluster, Channel) {
-    let cluster = TestCluster::start(1).await;
-    let channel = Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect().await.unwrap();
-    (cluster, channel)
-}
 
 /// Waits until `count` claims wait for the lock.
 async fn waiting(cli: &Cli, count: u64) {
@@ -26,7 +20,7 @@ async fn waiting(cli: &Cli, count: u64) {
 
 #[tokio::test]
 async fn a_cancelled_call_leaves_the_queue() {
-    let (cluster, channel) = one_member().await;
+    let (cluster, Raw { channel, .. }) = TestCluster::single().await;
     let cli = Cli::of(&cluster);
     let mut locks = LockClient::new(channel.clone());
     let lock = || LockRequest { name: "a".into(), lease: 0 };
@@ -39,9 +33,7 @@ async fn a_cancelled_call_leaves_the_queue() {
     waits.abort();
     waiting(&cli, 0).await;
 
-    let session = v1::session_client::SessionClient::new(channel.clone());
-    let open = v1::SessionOpenRequest { ttl_ms: 60_000, owner: String::new(), claim: None };
-    let session_id = session.clone().open(open).await.unwrap().into_inner().session_id;
+    let session_id = cluster.raw(1).open(60_000).await.unwrap();
     let acquire = v1::LockAcquireRequest { name: "a".into(), session_id, ..Default::default() };
     let mut request = Request::new(acquire);
     request.set_timeout(Duration::from_millis(50));
@@ -56,7 +48,7 @@ const WAITERS: usize = 2100;
 
 #[tokio::test]
 async fn waits_do_not_hold_back_the_calls_that_end_them() {
-    let (cluster, channel) = one_member().await;
+    let (cluster, Raw { channel, .. }) = TestCluster::single().await;
     let mut locks = LockClient::new(channel.clone());
     let mut leases = LeaseClient::new(channel);
     let lease = leases.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().into_inner().id;
@@ -77,7 +69,7 @@ async fn waits_do_not_hold_back_the_calls_that_end_them() {
 
 #[tokio::test]
 async fn an_oversized_message_gets_the_error_of_its_api() {
-    let (_cluster, channel) = one_member().await;
+    let (_cluster, Raw { channel, .. }) = TestCluster::single().await;
     let value = Bytes::from(vec![0; 5 << 20]);
     let put = v1::PutRequest { key: "a".into(), value: value.clone(), ..Default::default() };
     let refused = v1::kv_client::KvClient::new(channel.clone()).put(put).await.unwrap_err();
@@ -97,7 +89,7 @@ async fn round_trip(mut kv: KvClient<Channel>, number: u8) -> Result<bool, Statu
 
 #[tokio::test]
 async fn large_and_small_calls_share_a_connection() {
-    let (cluster, channel) = one_member().await;
+    let (cluster, Raw { channel, .. }) = TestCluster::single().await;
     let kv = KvClient::new(channel);
     let calls = (0..64).map(|number| round_trip(kv.clone(), number));
     for is_whole in futures::future::join_all(calls).await {

@@ -355,17 +355,13 @@ async fn slow_writes_are_logged_with_a_breakdown_of_their_time() {
     // sync is done, and the log line would lack that sync's duration.
     let cluster = TestCluster::of(TestCluster::steady(2).setting("slow_request_ms", 20)).await;
     let leader = cluster.leader().await;
-    let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).map(|id| cluster.node(id)).collect();
+    let other = cluster.node(cluster.others(leader)[0]);
     until("a write to be slow", async || {
         let mut writer = cluster.raw(leader);
-        for node in &others {
-            node.pause().await.unwrap();
-        }
+        other.pause().await.unwrap();
         let written = tokio::spawn(async move { writer.put("config/\u{1b}colour", "blue").await });
         tokio::time::sleep(Duration::from_millis(60)).await;
-        for node in &others {
-            node.resume().await.unwrap();
-        }
+        other.resume().await.unwrap();
         written.await.unwrap().map_err(|status| status.to_string())?;
         let log = fs::read_to_string(cluster.node(leader).log()).unwrap();
         let line = log.lines().find(|line| line.contains("a slow write") && line.contains("put")).map(str::to_owned);

@@ -129,13 +129,10 @@ async fn cluster(collector: &Collector) -> TestCluster {
     TestCluster::of(TestCluster::steady(3).http().environment("OTEL_EXPORTER_OTLP_ENDPOINT", &endpoint)).await
 }
 
-async fn put(address: &str, trace: &str) {
-    put_with(address, &format!("traceparent: {trace}")).await;
-}
-
-async fn put_with(address: &str, headers: &str) {
+/// Writes a key in a trace. Further header lines may follow the value of `traceparent`.
+async fn put(address: &str, traceparent: &str) {
     let head = format!("PUT /v1/kv/traced HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nContent-Length: 1");
-    let answer = http::exchange(address, format!("{head}\r\n{headers}\r\n\r\nv").as_bytes()).await;
+    let answer = http::exchange(address, format!("{head}\r\ntraceparent: {traceparent}\r\n\r\nv").as_bytes()).await;
     assert_eq!(answer.unwrap().code, 200);
 }
 
@@ -224,7 +221,7 @@ async fn tracestate_is_on_all_spans_on_every_member() {
     cluster.leader().await;
     let address = cluster.node(cluster.follower().await).client_address().to_owned();
     let states = "tracestate: vendor=a-b \r\ntracestate: other=1";
-    put_with(&address, &format!("traceparent: {}\r\n{states}", header(TRACE, true))).await;
+    put(&address, &format!("{}\r\n{states}", header(TRACE, true))).await;
     for reported in collector.trace(TRACE, is_whole).await {
         assert_eq!(reported.span.trace_state, "vendor=a-b,other=1", "{reported:#?}");
     }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Client, Credentials, DeleteOptions, GetOptions, Keys, Rights, Role, Rule};
+use ringfence_client::{Client, DeleteOptions, GetOptions, Keys, Rights, Role, Rule};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{
     TestCluster,
@@ -13,6 +13,7 @@ use ringfence_harness::{
 use ringfence_patterns::{RunState, Runs, Worker};
 
 use super::shop::{Fault, Order, STEPS, Scene, done, saga, undone};
+use crate::common::new_user;
 
 pub async fn troubled_by(worker: &Worker, cause: &str) {
     poll(cause, async || worker.trouble(), |error| error.as_ref().is_some_and(|it| it.to_string().contains(cause)))
@@ -54,19 +55,14 @@ const WORKER: &str = "--read shop/* --write shop/* --lock shop/*";
 /// Switches roles on, and returns a client for each set of rights.
 async fn users<const N: usize>(scene: &Scene, rights: [&str; N]) -> [Client; N] {
     let (cli, access, mut clients) = (Cli::of(&scene.cluster), scene.client.access(), Vec::new());
-    let user = async |name: String| {
-        access.add_user(&name, Some("password"), std::slice::from_ref(&name)).await.unwrap();
-        let token = access.login(&name, "password", Duration::from_secs(600)).await.unwrap();
-        scene.cluster.client_builder().credentials(Credentials::token(token)).build().unwrap()
-    };
     for (number, rights) in rights.iter().enumerate() {
         let name = format!("user{number}");
         cli.text(&["role", "put", &name].into_iter().chain(rights.split(' ')).collect::<Vec<_>>()).await;
-        clients.push(user(name).await);
+        clients.push(new_user(&scene.cluster, &name).await);
     }
     let rules = vec![Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL }];
     access.put_role(Role { name: "admin".to_owned(), rules }).await.unwrap();
-    user("admin".to_owned()).await.access().enforce(true).await.unwrap();
+    new_user(&scene.cluster, "admin").await.access().enforce(true).await.unwrap();
     clients.try_into().unwrap()
 }
 

@@ -11,10 +11,12 @@ use std::{
 };
 
 use futures::future::join_all;
-use ringfence_client::{Client, Credentials, Keys, Rights, Role, Rule};
+use ringfence_client::{Keys, Rights, Role, Rule};
 use ringfence_cluster::Cluster;
 use ringfence_harness::{TestCluster, wait::until};
 use ringfence_patterns::{Consumer, Error, Event, Expected, RecordedEvent, Streams};
+
+use crate::common::new_user;
 
 async fn store(cluster: &TestCluster) -> Streams {
     Streams::at(&cluster.client().await.with_deadline(Duration::from_secs(60)), "shop/stock")
@@ -274,15 +276,10 @@ async fn a_consumer_waits_for_a_missing_right_and_through_an_outage() {
         name: name.to_owned(),
         rules: vec![Rule { keys: Keys::Prefix(prefix.into()), rights }],
     };
-    let login = async |role: Role| {
-        let name = role.name.clone();
-        access.put_role(role).await.unwrap();
-        access.add_user(&name, Some("secret"), std::slice::from_ref(&name)).await.unwrap();
-        let token = access.login(&name, "secret", Duration::ZERO).await.unwrap();
-        Client::builder(cluster.endpoints()).credentials(Credentials::token(&token)).build().unwrap()
-    };
     let rights = Rights { read: true, write: true, ..Rights::default() };
-    let (admin, app) = (login(role("all", "", Rights::ALL)).await, login(role("app", "shop/", rights)).await);
+    access.put_role(role("all", "", Rights::ALL)).await.unwrap();
+    access.put_role(role("app", "shop/", rights)).await.unwrap();
+    let (admin, app) = (new_user(&cluster, "all").await, new_user(&cluster, "app").await);
     admin.access().enforce(true).await.unwrap();
     let stock = Streams::at(&app, "shop/stock").ttl(Duration::from_secs(3));
     stock.append("tea", Expected::New, added([1])).await.unwrap();

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use ringfence_client::{Client, Credentials};
+use ringfence_client::Client;
 use ringfence_cluster::{Cluster, Condition};
 use ringfence_harness::{
     TestCluster,
@@ -17,6 +17,8 @@ use ringfence_harness::{
     wait::{PATIENCE, poll, until, within},
 };
 use ringfence_patterns::{Breaker, CallError, Force, Health, Registration, Service, Upstream, UpstreamBuilder};
+
+use crate::common::new_user;
 
 const NAME: &str = "shop/bank";
 
@@ -252,13 +254,8 @@ async fn bad_settings_and_missing_rights_are_named() {
     }
     Cli::of(&cluster).text(&["role", "put", "reader", "--read", "shop/*"]).await;
     Cli::of(&cluster).text(&["role", "put", "admin", "--admin"]).await;
-    let user = async |role: &str| {
-        client.access().add_user(role, Some("secret"), &[role.to_owned()]).await.unwrap();
-        let token = client.access().login(role, "secret", Duration::ZERO).await.unwrap();
-        cluster.client_builder().credentials(Credentials::token(&token)).build().unwrap()
-    };
-    let reader = user("reader").await;
-    user("admin").await.access().enforce(true).await.unwrap();
+    let reader = new_user(&cluster, "reader").await;
+    new_user(&cluster, "admin").await.access().enforce(true).await.unwrap();
     assert_eq!(call(&fixed(&reader).start(), true).await, "a:1");
     for builder in [Upstream::to(&reader, "other"), fixed(&reader).per_second(5), fixed(&reader).at_once(5)] {
         let answer = call(&builder.start(), true).await;
