@@ -386,12 +386,6 @@ impl OpenCall {
         self.close(ended);
     }
 
-    /// Returns the call's start time.
-    #[must_use]
-    pub fn start(&self) -> Time {
-        self.call.as_ref().map_or(0, |(_, start, _)| *start)
-    }
-
     fn close(&mut self, ended: Ended) {
         if let Some((client, start, action)) = self.call.take() {
             let call = Call { client, start, end: self.recorder.now(), action, ended };

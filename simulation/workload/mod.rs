@@ -35,6 +35,7 @@ pub mod coordination;
 mod elections;
 pub mod ended;
 mod keys;
+mod kind;
 mod last;
 mod liveness;
 mod locks;

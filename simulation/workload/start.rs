@@ -1,8 +1,6 @@
 //! Starts the workers, each on its client's machine, and waits for them.
 
 use std::{
-    future::Future,
-    pin::Pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -10,7 +8,9 @@ use std::{
 use rand::{SeedableRng, rngs::SmallRng};
 
 use super::{
-    Stop, Weights, elections, keys, locks, reads, sessions, watches,
+    Stop, Weights, elections, keys,
+    kind::{Kind, Life},
+    locks, reads, sessions, watches,
     worker::{ClientState, Common, Counted, Worker},
 };
 #[cfg(madsim)]
@@ -37,86 +37,21 @@ pub struct Workers {
     machines: Vec<JoinHandle<()>>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
-    Locker,
-    Candidate,
-    Observer,
-    Mortal,
-    Writer {
-        numbered: bool,
-    },
-    Reader,
-    FormerReader,
-    NewcomerReader,
-    Watcher,
-    Describer,
-    Compactor,
-    Breaker,
-    #[cfg(madsim)]
-    Command(SimulatedKind),
-}
-
-/// The kinds of work that only the simulated world has.
-#[cfg(madsim)]
-#[derive(Clone, Copy, Debug, PartialEq)]
-enum SimulatedKind {
-    Transactor,
-    Claimer,
-    Connected,
-    Ruler,
-    Ruled,
-    Operator,
-    RawWatcher,
-    Archivist,
-    Contender,
-    Resender,
-    Straggler,
-    Crowd,
-    Inspector,
-    Expirer,
-    ZooKeeperPipeliner,
-    ZooKeeperLocker,
-    RedisLocker(super::redis::Recipe),
-    RedisRacer,
-    RedisTallier,
-    RedisPublisher,
-    RedisSubscriber,
-    SetLocker,
-    PatientSetLocker,
-    SetResumer,
-    RankedCandidate,
-    Contestant { priority: u16 },
-    HungHolder,
-    Repeater,
-    Intruder,
-    Listener,
-    Moment(super::moments::Kind),
-}
-
 /// Starts all workers. They work until they are told to stop.
 #[must_use]
 pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Workers {
     ringfence_probes::unsure::clear();
     let common = Arc::new(Common::new(testbed, weights, stop));
     let clients = testbed.clients();
-    let all = kinds(weights);
+    let numbers = kinds(weights).into_iter();
     #[cfg(madsim)]
-    let all = if testbed.plan().zookeeper { with_zookeeper(all) } else { all };
-    #[cfg(madsim)]
-    let all = if testbed.plan().redis { with_redis(all) } else { all };
-    #[cfg(madsim)]
-    let all = if testbed.plan().sets { with_sets(all) } else { all };
-    #[cfg(madsim)]
-    let all = if testbed.plan().moments { with_moments(all) } else { all };
-    #[cfg(madsim)]
-    let all: Vec<Kind> =
-        all.into_iter().filter(|kind| technique(*kind).is_none_or(|its| testbed.plan().allows(its))).collect();
+    let numbers = numbers.chain(simulated_kinds(testbed, weights));
+    let all: Vec<Kind> = numbers.flat_map(|(kind, number)| std::iter::repeat_n(kind, number as usize)).collect();
     let mut machines = Vec::new();
     for (place, client) in clients.iter().enumerate() {
         // Distribute the workers round-robin, so that all clients get a similar number and mix of
         // workers.
-        let mine = all.iter().copied().enumerate().skip(place).step_by(clients.len());
+        let mine = all.iter().cloned().enumerate().skip(place).step_by(clients.len());
         let mine: Vec<(u64, Kind)> = mine.map(|(number, kind)| (number as u64, kind)).collect();
         #[cfg(madsim)]
         machines.push(tokio::spawn(works_on(common.clone(), *client, seed, mine)));
@@ -126,110 +61,88 @@ pub fn start(testbed: &Testbed, weights: &Weights, seed: u64, stop: Stop) -> Wor
     Workers { common, machines }
 }
 
-/// Returns the kind of each worker to start.
-fn kinds(weights: &Weights) -> Vec<Kind> {
+/// Returns the kinds of workers to start, and how many of each. A worker's place in this order
+/// determines its seed.
+fn kinds(weights: &Weights) -> Vec<(Kind, u64)> {
     let numbered = (weights.writers as f64 * weights.numbered).round() as u64;
-    let numbers = [
-        (Kind::Locker, weights.lockers),
-        (Kind::Candidate, weights.candidates),
-        (Kind::Observer, weights.observers),
-        (Kind::Mortal, weights.mortals),
-        (Kind::Writer { numbered: true }, numbered),
-        (Kind::Writer { numbered: false }, weights.writers.saturating_sub(numbered)),
-        (Kind::Reader, weights.readers),
-        (Kind::Watcher, weights.watchers),
-        (Kind::Describer, weights.describers),
-        (Kind::Compactor, weights.compactors),
-        (Kind::Breaker, weights.breakers),
-        (Kind::FormerReader, weights.readers.min(FORMER_READERS_MAX)),
-        (Kind::NewcomerReader, weights.readers.min(NEWCOMER_READERS_MAX)),
-    ];
-    let numbers = numbers.into_iter().chain(commands(weights));
-    numbers.flat_map(|(kind, number)| (0..number).map(move |_| kind)).collect()
-}
-
-#[cfg(madsim)]
-fn with_zookeeper(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    kinds.extend([SimulatedKind::ZooKeeperPipeliner, SimulatedKind::ZooKeeperLocker].map(Kind::Command).repeat(3));
-    kinds.push(Kind::Command(SimulatedKind::Expirer));
-    kinds
-}
-
-#[cfg(madsim)]
-fn with_redis(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    use super::redis::Recipe;
-    let lockers = [Recipe::String, Recipe::Hash, Recipe::Time].map(SimulatedKind::RedisLocker);
-    let others = [SimulatedKind::RedisRacer, SimulatedKind::RedisRacer, SimulatedKind::RedisSubscriber];
-    kinds.extend(
-        [lockers, others].concat().repeat(3).into_iter().chain([SimulatedKind::RedisPublisher]).map(Kind::Command),
-    );
-    kinds.extend([Kind::Command(SimulatedKind::RedisTallier)].repeat(3));
-    kinds
-}
-
-#[cfg(madsim)]
-fn with_sets(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    let pairs = [
-        SimulatedKind::SetLocker,
-        SimulatedKind::PatientSetLocker,
-        SimulatedKind::SetResumer,
-        SimulatedKind::RankedCandidate,
-    ];
-    let contestants = (1..=4).map(|priority| SimulatedKind::Contestant { priority });
-    let others = [SimulatedKind::RankedCandidate, SimulatedKind::HungHolder];
-    kinds.extend(pairs.repeat(2).into_iter().chain(contestants).chain(others).map(Kind::Command));
-    kinds
-}
-
-#[cfg(madsim)]
-fn with_moments(mut kinds: Vec<Kind>) -> Vec<Kind> {
-    // Leave out the workers that send ordered writes over connections. If a state at its memory
-    // limit refuses one such write, the later writes are renumbered, so the checker couldn't know
-    // their order.
-    kinds.retain(|kind| *kind != Kind::Command(SimulatedKind::Connected));
-    kinds.extend(super::moments::WORKERS.map(|kind| Kind::Command(SimulatedKind::Moment(kind))));
-    kinds.push(Kind::Command(SimulatedKind::Crowd));
-    kinds
-}
-
-/// The technique that a kind of worker belongs to.
-#[cfg(madsim)]
-fn technique(kind: Kind) -> Option<Technique> {
-    match kind {
-        Kind::Command(SimulatedKind::Repeater) => Some(Technique::Repeater),
-        Kind::Command(SimulatedKind::Intruder) => Some(Technique::Intruder),
-        Kind::Command(SimulatedKind::Listener) => Some(Technique::Proclaims),
-        Kind::Command(SimulatedKind::Moment(kind)) => Some(kind.technique()),
-        _ => None,
-    }
-}
-
-#[cfg(madsim)]
-fn commands(weights: &Weights) -> [(Kind, u64); 15] {
-    let commands = &weights.commands;
-    [
-        (SimulatedKind::Transactor, commands.transactors),
-        (SimulatedKind::Claimer, commands.claimers),
-        (SimulatedKind::Connected, commands.connected),
-        (SimulatedKind::Ruler, commands.ruled.min(1)),
-        (SimulatedKind::Ruled, commands.ruled),
-        (SimulatedKind::Operator, commands.operators),
-        (SimulatedKind::RawWatcher, commands.raw_watchers),
-        (SimulatedKind::Archivist, commands.archivists),
-        (SimulatedKind::Contender, commands.contenders),
-        (SimulatedKind::Inspector, commands.lookers),
-        (SimulatedKind::Repeater, commands.ruled.min(1)),
-        (SimulatedKind::Intruder, commands.ruled.min(1)),
-        (SimulatedKind::Listener, commands.contenders.min(2)),
-        (SimulatedKind::Resender, commands.resenders),
-        (SimulatedKind::Straggler, commands.resenders.min(1)),
+    vec![
+        (Kind::new(locks::locker), weights.lockers),
+        (Kind::new(elections::candidate), weights.candidates),
+        (Kind::new(elections::observer), weights.observers),
+        (Kind::new(sessions::mortal), weights.mortals),
+        (Kind::new(|worker| keys::writer(worker, true)), numbered),
+        (Kind::new(|worker| keys::writer(worker, false)), weights.writers.saturating_sub(numbered)),
+        (Kind::new(reads::reader), weights.readers),
+        // Never cancel watchers. Some must run until the world ends, and the others stop promptly
+        // by themselves.
+        (Kind::new(watches::watcher).living(Life::Unlimited), weights.watchers),
+        (Kind::new(reads::describer), weights.describers),
+        (Kind::new(keys::compactor), weights.compactors),
+        (Kind::new(locks::breaker), weights.breakers),
+        (Kind::new(reads::former_reader), weights.readers.min(FORMER_READERS_MAX)),
+        (Kind::new(reads::newcomer_reader), weights.readers.min(NEWCOMER_READERS_MAX)),
     ]
-    .map(|(kind, number)| (Kind::Command(kind), number))
 }
 
-#[cfg(not(madsim))]
-fn commands(_: &Weights) -> [(Kind, u64); 0] {
-    []
+/// Like [`kinds`], for the work that only the simulated world has.
+#[cfg(madsim)]
+fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
+    use super::{
+        commands::{backups, claims, connections, edges, ends, raw_watches, rules, settings, transactions, users},
+        coordination, moments, plain, redis, zookeeper,
+    };
+    let (plan, commands) = (testbed.plan(), &weights.commands);
+    let if_allowed = |technique: Technique, number: u64| if plan.allows(technique) { number } else { 0 };
+    let mut all = vec![
+        (Kind::new(transactions::transactor), commands.transactors),
+        (Kind::new(claims::claimer), commands.claimers),
+        // With rare moments, leave out the workers that send ordered writes over connections. If a
+        // state at its memory limit refuses one such write, the later writes are renumbered, so the
+        // checker couldn't know their order.
+        (Kind::new(connections::connected), if plan.moments { 0 } else { commands.connected }),
+        (Kind::new(rules::ruler), commands.ruled.min(1)),
+        (Kind::new(rules::ruled), commands.ruled),
+        (Kind::new(settings::operator), commands.operators),
+        (Kind::new(raw_watches::raw_watcher), commands.raw_watchers),
+        (Kind::new(backups::archivist), commands.archivists),
+        (Kind::new(plain::contender), commands.contenders),
+        (Kind::new(plain::inspector), commands.lookers),
+        (Kind::new(users::repeater), if_allowed(Technique::Repeater, commands.ruled.min(1))),
+        (Kind::new(users::intruder), if_allowed(Technique::Intruder, commands.ruled.min(1))),
+        (Kind::new(plain::listener), if_allowed(Technique::Proclaims, commands.contenders.min(2))),
+        (Kind::new(plain::resender), commands.resenders),
+        (Kind::new(edges::straggler), commands.resenders.min(1)),
+    ];
+    if plan.zookeeper {
+        for _ in 0..3 {
+            all.extend([(Kind::new(zookeeper::pipeliner), 1), (Kind::new(zookeeper::locker), 1)]);
+        }
+        all.push((Kind::new(ends::expirer), 1));
+    }
+    if plan.redis {
+        let recipes = [redis::Recipe::String, redis::Recipe::Hash, redis::Recipe::Time];
+        for _ in 0..3 {
+            all.extend(recipes.map(|recipe| (Kind::new(move |worker| redis::locker(worker, recipe)), 1)));
+            all.extend([(Kind::new(redis::racer), 2), (Kind::new(redis::subscriber), 1)]);
+        }
+        all.extend([(Kind::new(redis::publisher), 1), (Kind::new(redis::tallier), 3)]);
+    }
+    if plan.sets {
+        for _ in 0..2 {
+            all.push((Kind::new(coordination::set_locker), 1));
+            all.push((Kind::new(coordination::patient_set_locker).living(Life::Enduring), 1));
+            all.extend([(Kind::new(coordination::set_resumer), 1), (Kind::new(coordination::ranked_candidate), 1)]);
+        }
+        for priority in 1..=4 {
+            all.push((Kind::new(move |worker| coordination::contestant(worker, priority)).living(Life::Enduring), 1));
+        }
+        all.extend([(Kind::new(coordination::ranked_candidate), 1), (Kind::new(coordination::hung_holder), 1)]);
+    }
+    if plan.moments {
+        all.extend(moments::workers().map(|(kind, number, technique)| (kind, if_allowed(technique, number))));
+        all.push((Kind::new(edges::crowd), 1));
+    }
+    all
 }
 
 /// Runs a client's workers, and restarts them after each time that the client's machine is switched
@@ -270,77 +183,15 @@ async fn client_works(common: Arc<Common>, me: ClientId, seed: u64, kinds: Vec<(
 
 async fn counted(common: Arc<Common>, kind: Kind, worker: Worker) {
     let _counted = Counted::new(&common.working);
-    match kind {
-        // Never cancel watchers. Some must run until the world ends, and the others stop promptly
-        // by themselves.
-        Kind::Watcher => work(kind, worker).await,
-        // These workers keep running through the calm period after the faults.
+    let work = (kind.work)(worker);
+    match kind.life {
+        Life::Limited => drop(common.cut.or(work).await),
+        Life::Unlimited => work.await,
         #[cfg(madsim)]
-        Kind::Command(SimulatedKind::PatientSetLocker | SimulatedKind::Contestant { .. }) => {
+        Life::Enduring => {
             let _enduring = Counted::new(&common.enduring);
-            work(kind, worker).await;
+            work.await;
         }
-        _ => drop(common.cut.or(work(kind, worker)).await),
-    }
-}
-
-fn work(kind: Kind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    match kind {
-        Kind::Locker => Box::pin(locks::locker(worker)),
-        Kind::Candidate => Box::pin(elections::candidate(worker)),
-        Kind::Observer => Box::pin(elections::observer(worker)),
-        Kind::Mortal => Box::pin(sessions::mortal(worker)),
-        Kind::Writer { numbered } => Box::pin(keys::writer(worker, numbered)),
-        Kind::Reader => Box::pin(reads::reader(worker)),
-        Kind::FormerReader => Box::pin(reads::former_reader(worker)),
-        Kind::NewcomerReader => Box::pin(reads::newcomer_reader(worker)),
-        Kind::Watcher => Box::pin(watches::watcher(worker)),
-        Kind::Describer => Box::pin(reads::describer(worker)),
-        Kind::Compactor => Box::pin(keys::compactor(worker)),
-        Kind::Breaker => Box::pin(locks::breaker(worker)),
-        #[cfg(madsim)]
-        Kind::Command(kind) => command(kind, worker),
-    }
-}
-
-#[cfg(madsim)]
-fn command(kind: SimulatedKind, worker: Worker) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    use super::{
-        commands::{backups, claims, connections, edges, ends, raw_watches, rules, settings, transactions, users},
-        coordination, redis,
-    };
-    match kind {
-        SimulatedKind::Transactor => Box::pin(transactions::transactor(worker)),
-        SimulatedKind::Claimer => Box::pin(claims::claimer(worker)),
-        SimulatedKind::Connected => Box::pin(connections::connected(worker)),
-        SimulatedKind::Ruler => Box::pin(rules::ruler(worker)),
-        SimulatedKind::Ruled => Box::pin(rules::ruled(worker)),
-        SimulatedKind::Operator => Box::pin(settings::operator(worker)),
-        SimulatedKind::RawWatcher => Box::pin(raw_watches::raw_watcher(worker)),
-        SimulatedKind::Archivist => Box::pin(backups::archivist(worker)),
-        SimulatedKind::Contender => Box::pin(super::plain::contender(worker)),
-        SimulatedKind::Resender => Box::pin(super::plain::resender(worker)),
-        SimulatedKind::Straggler => Box::pin(edges::straggler(worker)),
-        SimulatedKind::Crowd => Box::pin(edges::crowd(worker)),
-        SimulatedKind::Inspector => Box::pin(super::plain::inspector(worker)),
-        SimulatedKind::Expirer => Box::pin(ends::expirer(worker)),
-        SimulatedKind::ZooKeeperPipeliner => Box::pin(super::zookeeper::pipeliner(worker)),
-        SimulatedKind::ZooKeeperLocker => Box::pin(super::zookeeper::locker(worker)),
-        SimulatedKind::RedisLocker(recipe) => Box::pin(redis::locker(worker, recipe)),
-        SimulatedKind::RedisRacer => Box::pin(redis::racer(worker)),
-        SimulatedKind::RedisTallier => Box::pin(redis::tallier(worker)),
-        SimulatedKind::RedisPublisher => Box::pin(redis::publisher(worker)),
-        SimulatedKind::RedisSubscriber => Box::pin(redis::subscriber(worker)),
-        SimulatedKind::SetLocker => Box::pin(coordination::set_locker(worker)),
-        SimulatedKind::PatientSetLocker => Box::pin(coordination::patient_set_locker(worker)),
-        SimulatedKind::SetResumer => Box::pin(coordination::set_resumer(worker)),
-        SimulatedKind::RankedCandidate => Box::pin(coordination::ranked_candidate(worker)),
-        SimulatedKind::Contestant { priority } => Box::pin(coordination::contestant(worker, priority)),
-        SimulatedKind::HungHolder => Box::pin(coordination::hung_holder(worker)),
-        SimulatedKind::Repeater => Box::pin(users::repeater(worker)),
-        SimulatedKind::Intruder => Box::pin(users::intruder(worker)),
-        SimulatedKind::Listener => Box::pin(super::plain::listener(worker)),
-        SimulatedKind::Moment(kind) => super::moments::work(kind, worker),
     }
 }
 

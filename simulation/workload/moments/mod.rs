@@ -13,74 +13,29 @@ mod wide_revisions;
 
 use std::time::Duration;
 
-use futures::{FutureExt as _, future::BoxFuture};
 use ringfence_client::{Session, SessionOptions};
 
-use super::{plain, worker::Worker};
+use super::{kind::Kind, plain, worker::Worker};
 use crate::techniques::Technique;
 
 /// The TTL of sessions that must outlive the faults.
 const LONG_TTL: Duration = Duration::from_secs(20);
 
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Kind {
-    BriefLocks,
-    Bursts,
-    LastRenewals,
-    NumberedWrites,
-    OldestRevision,
-    ReadAfterWrite,
-    SlowWatches,
-    LongWaits,
-    WideWrites,
-    WideWatches,
-}
-
-impl Kind {
-    pub(super) fn technique(self) -> Technique {
-        match self {
-            Self::BriefLocks => Technique::LateRequests,
-            Self::Bursts => Technique::FullState,
-            Self::LastRenewals => Technique::LastRenewals,
-            Self::NumberedWrites => Technique::NoLeader,
-            Self::OldestRevision => Technique::OldestRevision,
-            Self::ReadAfterWrite => Technique::SlowConfirmations,
-            Self::SlowWatches | Self::LongWaits => Technique::FallingBehind,
-            Self::WideWrites | Self::WideWatches => Technique::SmallParts,
-        }
-    }
-}
-
-/// The workers of a world with rare moments. Three of them contend for one lock.
-pub(super) const WORKERS: [Kind; 13] = [
-    Kind::BriefLocks,
-    Kind::Bursts,
-    Kind::LastRenewals,
-    Kind::NumberedWrites,
-    Kind::OldestRevision,
-    Kind::ReadAfterWrite,
-    Kind::SlowWatches,
-    Kind::WideWrites,
-    Kind::WideWatches,
-    Kind::WideWatches,
-    Kind::LongWaits,
-    Kind::LongWaits,
-    Kind::LongWaits,
-];
-
-pub(super) fn work(kind: Kind, worker: Worker) -> BoxFuture<'static, ()> {
-    match kind {
-        Kind::BriefLocks => brief_locks::run(worker).boxed(),
-        Kind::Bursts => bursts::run(worker).boxed(),
-        Kind::LastRenewals => last_renewals::run(worker).boxed(),
-        Kind::NumberedWrites => numbered_writes::run(worker).boxed(),
-        Kind::OldestRevision => oldest_revision::run(worker).boxed(),
-        Kind::ReadAfterWrite => read_after_write::run(worker).boxed(),
-        Kind::SlowWatches => slow_watches::run(worker).boxed(),
-        Kind::WideWrites => wide_revisions::write(worker).boxed(),
-        Kind::WideWatches => wide_revisions::watch(worker).boxed(),
-        Kind::LongWaits => plain::patient_contender(worker).boxed(),
-    }
+/// The workers of a world with rare moments: their kind, their number, and the technique that they
+/// belong to. Three of them contend for one lock.
+pub(super) fn workers() -> [(Kind, u64, Technique); 10] {
+    [
+        (Kind::new(brief_locks::run), 1, Technique::LateRequests),
+        (Kind::new(bursts::run), 1, Technique::FullState),
+        (Kind::new(last_renewals::run), 1, Technique::LastRenewals),
+        (Kind::new(numbered_writes::run), 1, Technique::NoLeader),
+        (Kind::new(oldest_revision::run), 1, Technique::OldestRevision),
+        (Kind::new(read_after_write::run), 1, Technique::SlowConfirmations),
+        (Kind::new(slow_watches::run), 1, Technique::FallingBehind),
+        (Kind::new(wide_revisions::write), 1, Technique::SmallParts),
+        (Kind::new(wide_revisions::watch), 2, Technique::SmallParts),
+        (Kind::new(plain::patient_contender), 3, Technique::FallingBehind),
+    ]
 }
 
 impl Worker {
