@@ -3,6 +3,7 @@
 use super::{History, Recorder, Time};
 
 /// A handle to an item in one of the history's lists.
+#[derive(Clone, Debug)]
 pub struct Recorded<T> {
     recorder: Recorder,
     list: fn(&mut History) -> &mut Vec<T>,

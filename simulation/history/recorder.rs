@@ -9,10 +9,9 @@ use std::{
 
 use super::{
     Account, Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Failure,
-    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Restore, Seen, Server, Time, Told,
-    Voted, Voters, Wants, Watch, Weather,
+    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Recorded, Renewed, Restore, Seen, Server, Time,
+    Told, Voted, Voters, Wants, Watch, Weather,
     patterns::{Note, Noted},
-    zookeeper,
 };
 
 /// A handle to a growing history. All clones refer to the same history.
@@ -104,13 +103,7 @@ impl Recorder {
         let (start, prefix) = (self.now(), prefix.to_owned());
         let watch =
             Watch { client, start, prefix, from, snapshot, wants: Wants::All, told: Vec::new(), to_the_end: false };
-        // The index stays invalid if the history is already finished, so that updates do nothing.
-        let mut place = usize::MAX;
-        self.add(|history| {
-            place = history.watches.len();
-            history.watches.push(watch);
-        });
-        OpenWatch { recorder: self.clone(), place }
+        OpenWatch(self.push(|history| &mut history.watches, watch))
     }
 
     /// Records the leader that an observer of an election saw.
@@ -122,32 +115,6 @@ impl Recorder {
     pub fn pattern(&self, client: ClientId, process: u64, note: Note) {
         let noted = Noted { at: self.now(), client, process, note };
         self.add(|history| history.patterns.push(noted));
-    }
-
-    /// Records a ZooKeeper client's new connection, and returns its index.
-    #[must_use]
-    pub fn zookeeper_connection(&self, connection: zookeeper::Connection) -> usize {
-        let mut index = usize::MAX;
-        self.add(|history| {
-            index = history.zookeeper.len();
-            history.zookeeper.push(connection);
-        });
-        index
-    }
-
-    /// Records a message on the connection with this index.
-    pub fn zookeeper_message(&self, index: usize, message: zookeeper::Message) {
-        self.zookeeper_note(index, |connection, at| connection.messages.push((at, message)));
-    }
-
-    /// Calls `note` with the connection that has this index, and with the current time.
-    pub fn zookeeper_note(&self, index: usize, note: impl FnOnce(&mut zookeeper::Connection, Time)) {
-        let at = self.now();
-        self.add(|history| {
-            if let Some(connection) = history.zookeeper.get_mut(index) {
-                note(connection, at);
-            }
-        });
     }
 
     /// Records an acknowledged renewal.
@@ -402,37 +369,24 @@ impl Drop for OpenCall {
 
 /// A handle to a recorded watch. All clones refer to the same watch.
 #[derive(Clone, Debug)]
-pub struct OpenWatch {
-    recorder: Recorder,
-    place: usize,
-}
+pub struct OpenWatch(Recorded<Watch>);
 
 impl OpenWatch {
     /// Records a message that the watcher received.
     pub fn told(&self, told: Told) {
-        let now = self.recorder.now();
-        self.with(|watch| watch.told.push((now, told)));
+        self.0.update(|watch, now| watch.told.push((now, told)));
     }
 
     /// Records that the watch asks only for these changes.
     #[must_use]
     pub fn wanting(self, wants: Wants) -> Self {
-        self.with(|watch| watch.wants = wants);
+        self.0.update(|watch, _| watch.wants = wants);
         self
     }
 
     /// Records that the watch stayed open until all activity had stopped.
     pub fn stayed_to_the_end(&self) {
-        self.with(|watch| watch.to_the_end = true);
-    }
-
-    fn with(&self, change: impl FnOnce(&mut Watch)) {
-        let place = self.place;
-        self.recorder.add(|history| {
-            if let Some(watch) = history.watches.get_mut(place) {
-                change(watch);
-            }
-        });
+        self.0.update(|watch, _| watch.to_the_end = true);
     }
 }
 

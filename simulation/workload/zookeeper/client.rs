@@ -21,7 +21,7 @@ use tokio::{
 use super::{marks, wire};
 use crate::{
     history::{
-        ClientId, Recorder, Server,
+        ClientId, Recorded, Recorder, Server,
         zookeeper::{Answer, Connection, EventKind, Message, Request, WatchKind},
     },
     workload::worker::Worker,
@@ -51,9 +51,7 @@ pub(super) struct Session {
 pub(super) struct Client<'a> {
     session: &'a mut Session,
     socket: Socket,
-    recorder: Recorder,
-    /// The connection's index in the history.
-    index: usize,
+    recorded: Recorded<Connection>,
     /// The requests that await a reply, each with its xid and operation code.
     unanswered: VecDeque<(i32, i32, Request)>,
 }
@@ -127,8 +125,8 @@ impl Session {
         let timeout_ms = response.timeout_ms as u64;
         let connection =
             Connection { client, server, session, timeout_ms, greeted, last_zxid, ..Connection::default() };
-        let index = recorder.zookeeper_connection(connection);
-        let mut client = Client { session: self, socket, recorder, index, unanswered: VecDeque::new() };
+        let recorded = recorder.push(|history| &mut history.zookeeper, connection);
+        let mut client = Client { session: self, socket, recorded, unanswered: VecDeque::new() };
         if !watches.is_empty() {
             client.send(vec![Request::SetWatches { zxid: last_zxid, watches }]).await?;
         }
@@ -147,7 +145,7 @@ impl Client<'_> {
     }
 
     pub fn record(&self, message: Message) {
-        self.recorder.zookeeper_message(self.index, message);
+        self.recorded.update(|connection, at| connection.messages.push((at, message)));
     }
 
     /// Sends requests together, without waiting for replies.
@@ -191,7 +189,7 @@ impl Client<'_> {
     /// Waits for one reply or event, for at most `patience`. May return early without a message.
     async fn receive(&mut self, patience: Duration) -> Option<Option<Message>> {
         if self.socket.last_sent.elapsed() >= PING_AFTER {
-            self.recorder.zookeeper_note(self.index, |connection, at| connection.pings.push(at));
+            self.recorded.update(|connection, at| connection.pings.push(at));
             self.socket.write(|out| Ping.encode(xid::PING, out)).await?;
         }
         let patience = patience.min(PING_AFTER.saturating_sub(self.socket.last_sent.elapsed()));
@@ -219,7 +217,7 @@ impl Client<'_> {
                 return Some(Message::Event(kind, event.path));
             }
             (None, _) if xid == xid::PING => {
-                self.recorder.zookeeper_note(self.index, |connection, at| connection.pongs.push(at));
+                self.recorded.update(|connection, at| connection.pongs.push(at));
                 return None;
             }
             (None, _) => Answer::Done,
