@@ -112,14 +112,6 @@ enum Change {
     Cut { length: u64 },
 }
 
-/// A change to a directory's entries.
-#[derive(Clone)]
-enum NameChange {
-    Add { name: OsString, node: Node, is_directory: bool },
-    Rename { from: OsString, to: OsString, node: Node, is_directory: bool },
-    Remove { name: OsString },
-}
-
 /// A disk at one moment of a recording: its durable state, and the changes that aren't synced yet.
 pub struct Disk<'a> {
     ops: &'a [Op],
@@ -128,7 +120,7 @@ pub struct Disk<'a> {
     /// Each file's unsynced changes, in order. Each change has a sequence number, which counts the
     /// changes of all files together.
     changes: HashMap<Node, Vec<(usize, Change)>>,
-    names: HashMap<Node, Vec<NameChange>>,
+    names: HashMap<Node, Vec<Op>>,
 }
 
 impl<'a> Disk<'a> {
@@ -148,20 +140,16 @@ impl<'a> Disk<'a> {
 
     fn take(&mut self, op: &Op) {
         match op.clone() {
-            Op::Made { directory, name, node, is_directory } => {
+            Op::Made { directory, node, is_directory, .. } => {
                 if is_directory {
                     self.durable.directories.entry(node).or_default();
                 } else {
                     self.durable.files.entry(node).or_default();
                 }
-                self.names.entry(directory).or_default().push(NameChange::Add { name, node, is_directory });
+                self.names.entry(directory).or_default().push(op.clone());
             }
-            Op::Renamed { directory, from, to, node, is_directory } => {
-                let change = NameChange::Rename { from, to, node, is_directory };
-                self.names.entry(directory).or_default().push(change);
-            }
-            Op::Removed { directory, name } => {
-                self.names.entry(directory).or_default().push(NameChange::Remove { name });
+            Op::Renamed { directory, .. } | Op::Removed { directory, .. } => {
+                self.names.entry(directory).or_default().push(op.clone());
             }
             Op::Written { node, offset, bytes } => {
                 self.changes.entry(node).or_default().push((self.at, Change::Write { offset, bytes }));
@@ -234,18 +222,19 @@ fn reachable(tree: &Tree) -> Vec<Node> {
     files
 }
 
-fn rename(names: &mut BTreeMap<OsString, (Node, bool)>, change: NameChange) {
+fn rename(names: &mut BTreeMap<OsString, (Node, bool)>, change: Op) {
     match change {
-        NameChange::Add { name, node, is_directory } => {
+        Op::Made { name, node, is_directory, .. } => {
             names.insert(name, (node, is_directory));
         }
-        NameChange::Rename { from, to, node, is_directory } => {
+        Op::Renamed { from, to, node, is_directory, .. } => {
             names.remove(&from);
             names.insert(to, (node, is_directory));
         }
-        NameChange::Remove { name } => {
+        Op::Removed { name, .. } => {
             names.remove(&name);
         }
+        _ => {}
     }
 }
 

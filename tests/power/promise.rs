@@ -123,8 +123,9 @@ impl Promise {
         if let Some(step) = doing {
             after.add(step);
         }
-        one_of("the vote is of term", found.vote, self.vote, after.vote)?;
-        one_of("the log is purged up to", found.purged, self.purged, after.purged)?;
+        one_of("the vote is of term", [found.vote, self.vote, after.vote], shown)?;
+        let show = |purged: Option<(u64, u64)>| shown(purged.map(|(index, _)| index));
+        one_of("the log is purged up to", [found.purged, self.purged, after.purged], show)?;
         self.check_entries(&after, doing, found)?;
         self.check_snapshot(&after, found, torn)
     }
@@ -167,12 +168,8 @@ impl Promise {
                 ));
             }
         } else {
-            one_of(
-                "the newest snapshot covers",
-                index,
-                self.snapshots.last().copied(),
-                after.snapshots.last().copied(),
-            )?;
+            let covered = [index, self.snapshots.last().copied(), after.snapshots.last().copied()];
+            one_of("the newest snapshot covers", covered, shown)?;
         }
         if found.snapshot.is_some_and(|(_, right)| !right) {
             return Err(format!("the snapshot up to {} doesn't say what was written", shown(index)));
@@ -186,31 +183,15 @@ impl Promise {
     }
 }
 
-fn one_of<T: PartialEq + Present>(what: &str, found: T, before: T, after: T) -> Result<(), String> {
+fn one_of<T: PartialEq>(what: &str, [found, before, after]: [T; 3], show: fn(T) -> String) -> Result<(), String> {
     if found == before || found == after {
         return Ok(());
     }
-    let or = if before == after { String::new() } else { format!(" or {}", after.shown()) };
-    Err(format!("{what} {}, and {}{or} was acknowledged", found.shown(), before.shown()))
+    let or = if before == after { String::new() } else { format!(" or {}", show(after)) };
+    Err(format!("{what} {}, and {}{or} was acknowledged", show(found), show(before)))
 }
 
 /// Formats an optional value for a message.
-trait Present {
-    fn shown(&self) -> String;
-}
-
-impl Present for Option<u64> {
-    fn shown(&self) -> String {
-        shown(*self)
-    }
-}
-
-impl Present for Option<(u64, u64)> {
-    fn shown(&self) -> String {
-        shown(self.map(|(index, _)| index))
-    }
-}
-
 fn shown(value: Option<impl Display>) -> String {
     value.map_or_else(|| "nothing".to_owned(), |value| value.to_string())
 }
