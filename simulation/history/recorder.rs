@@ -9,8 +9,8 @@ use std::{
 
 use super::{
     Account, Action, Answer, Applied, Belief, Call, Changed, ClientId, Condition, Difference, Ended, Entry, Failure,
-    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Recorded, Renewed, Restore, Seen, Server, Time,
-    Told, Voted, Voters, Wants, Watch, Weather,
+    Fault, Health, History, Led, Level, Liveness, Log, Mode, Observed, Renewed, Restore, Seen, Server, Time, Told,
+    Voted, Voters, Wants, Watch, Weather,
     patterns::{Note, Noted},
 };
 
@@ -319,6 +319,18 @@ impl Recorder {
     fn book(&self) -> MutexGuard<'_, Book> {
         self.inner.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Appends an item to one of the history's lists, and returns a handle for updates. If the
+    /// worker crashes, the item stays in the history as it was last updated.
+    pub fn push<T>(&self, list: fn(&mut History) -> &mut Vec<T>, item: T) -> Recorded<T> {
+        // The index stays invalid if the history is already finished, so that updates do nothing.
+        let mut index = usize::MAX;
+        self.add(|history| {
+            index = list(history).len();
+            list(history).push(item);
+        });
+        Recorded { recorder: self.clone(), list, index }
+    }
 }
 
 /// Fills in missing session ids. When the client library opens a session implicitly for a lock, it
@@ -364,6 +376,26 @@ impl OpenCall {
 impl Drop for OpenCall {
     fn drop(&mut self) {
         self.close(Ended::Unknown);
+    }
+}
+
+/// A handle to an item in one of the history's lists.
+#[derive(Clone, Debug)]
+pub struct Recorded<T> {
+    recorder: Recorder,
+    list: fn(&mut History) -> &mut Vec<T>,
+    index: usize,
+}
+
+impl<T> Recorded<T> {
+    /// Calls `change` with the item and the current time.
+    pub fn update(&self, change: impl FnOnce(&mut T, Time)) {
+        let now = self.recorder.now();
+        self.recorder.add(|history| {
+            if let Some(item) = (self.list)(history).get_mut(self.index) {
+                change(item, now);
+            }
+        });
     }
 }
 
