@@ -1,9 +1,14 @@
 //! The server's shutdown signal, for all tasks that must close a port, connection or stream when
 //! the server stops.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
 };
 
 use tokio::sync::Notify;
@@ -40,12 +45,24 @@ impl Stopping {
 
     /// Waits until the signal is raised. Cancel safe.
     pub async fn wait(&self) {
-        let mut notified = std::pin::pin!(self.signal.notify.notified());
+        let mut notified = pin!(self.signal.notify.notified());
         // Register before checking the flag, so that a signal between the check and the wait isn't
         // missed.
         notified.as_mut().enable();
         if !self.is_stopping() {
             notified.await;
         }
+    }
+
+    /// Runs `work` until it ends or the signal is raised. Returns `None` if the signal is raised,
+    /// even if `work` is ready too.
+    pub async fn run<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let mut work = pin!(work);
+        let mut stopped = pin!(self.wait());
+        poll_fn(|context| match stopped.as_mut().poll(context) {
+            Poll::Ready(()) => Poll::Ready(None),
+            Poll::Pending => work.as_mut().poll(context).map(Some),
+        })
+        .await
     }
 }

@@ -76,11 +76,7 @@ impl Abdication {
                 self.pool.traffic().set_muted(false);
             }
         };
-        tokio::select! {
-            biased;
-            () = stopping.wait() => {}
-            () = watch => {}
-        }
+        stopping.run(watch).await;
     }
 
     /// Returns `None` unless this member leads.

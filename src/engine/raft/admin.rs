@@ -285,12 +285,7 @@ impl Administrator {
     /// configuration for ever without this task.
     pub async fn finish_changes(self) {
         let mut before = None;
-        loop {
-            tokio::select! {
-                biased;
-                () = self.stopping.wait() => return,
-                () = Runtime::sleep(UNFINISHED_AFTER) => {}
-            }
+        while self.stopping.run(Runtime::sleep(UNFINISHED_AFTER)).await.is_some() {
             let unfinished = self.unfinished();
             if unfinished.is_some() && unfinished == before {
                 tracing::info!(?unfinished, "finishing an interrupted change of voters");

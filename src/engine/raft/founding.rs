@@ -132,11 +132,7 @@ impl Founder {
                 }
                 Next::Ask(_) | Next::AwaitFounders => PAUSE,
             };
-            tokio::select! {
-                biased;
-                () = self.stopping.wait() => return,
-                () = Runtime::sleep(pause) => {}
-            }
+            let Some(()) = self.stopping.run(Runtime::sleep(pause)).await else { return };
         }
     }
 

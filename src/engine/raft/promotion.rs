@@ -17,12 +17,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// Promotes each flagged learner once it has caught up, until the node stops.
 pub async fn promote_restored(administrator: Administrator) {
-    loop {
-        tokio::select! {
-            biased;
-            () = administrator.stopping.wait() => return,
-            () = Runtime::sleep(POLL_EVERY) => {}
-        }
+    while administrator.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
         for id in marked_learners(&administrator) {
             // Skip learners that have acknowledged nothing. Either this node isn't the leader, or
             // the learner hasn't been readmitted yet.

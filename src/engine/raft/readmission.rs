@@ -83,23 +83,14 @@ impl Readmission {
     /// Runs until the member stops.
     pub async fn run(self) {
         let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
-        loop {
-            tokio::select! {
-                biased;
-                () = self.stopping.wait() => return,
-                () = Runtime::sleep(POLL_EVERY) => {}
-            }
+        while self.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
             let Some(vote) = self.leading_vote() else { continue };
             let check_member = |(id, addresses)| {
                 let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
                 async move { Some((id, check.await?)) }
             };
             let check = join_all(self.silent().into_iter().map(check_member));
-            let checked = tokio::select! {
-                biased;
-                () = self.stopping.wait() => return,
-                checked = check => checked,
-            };
+            let Some(checked) = self.stopping.run(check).await else { return };
             failed = checked.into_iter().flatten().collect();
         }
     }

@@ -55,13 +55,7 @@ pub fn while_stopped(settings: &NodeSettings) {
 pub(crate) fn start(disk: &Disk, raft: Raft, replica: Arc<Replica>, stopping: Stopping) {
     let (log, snapshots, space) = (disk.log.clone(), disk.snapshots.clone(), disk.free_space.clone());
     let reclaimer = Reclaimer { raft, replica, log, snapshots, space };
-    Runtime::spawn(async move {
-        tokio::select! {
-            biased;
-            () = stopping.wait() => {}
-            () = reclaimer.run() => {}
-        }
-    });
+    Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
 }
 
 struct Reclaimer {

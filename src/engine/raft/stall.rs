@@ -251,11 +251,7 @@ impl Stall {
         loop {
             let parts = if self.is_aside() { POLLS_PER_CHECK } else { 1 };
             for _ in 0..parts {
-                tokio::select! {
-                    biased;
-                    () = stopping.wait() => return,
-                    () = Runtime::sleep(pause / parts) => {}
-                }
+                let Some(()) = stopping.run(Runtime::sleep(pause / parts)).await else { return };
                 // Give up leadership only once all entries are applied. That way all waiting
                 // callers get their answers before raft blocks on saving the next vote. This node
                 // has already stopped proposing new entries.

@@ -36,12 +36,7 @@ pub async fn keep_short(
     snapshots: Snapshots,
     stopping: Stopping,
 ) {
-    loop {
-        let written = tokio::select! {
-            biased;
-            () = stopping.wait() => return,
-            written = growth.changed() => written,
-        };
+    while let Some(written) = stopping.run(growth.changed()).await {
         // Purge after each new snapshot. A member that still needs the purged entries gets the
         // snapshot instead.
         if let Some(last) = written.then(|| kept.purgeable(&log, &snapshots)).flatten()

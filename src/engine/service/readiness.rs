@@ -95,16 +95,8 @@ impl Readiness {
             caught_up_now: Notify::new(),
         };
         let readiness = Self { inner: Arc::new(inner) };
-        tokio::spawn({
-            let inner = readiness.inner.clone();
-            async move {
-                tokio::select! {
-                    biased;
-                    () = stopping.wait() => {}
-                    () = inner.catch_up(&reader) => {}
-                }
-            }
-        });
+        let inner = readiness.inner.clone();
+        tokio::spawn(async move { stopping.run(inner.catch_up(&reader)).await });
         readiness
     }
 

@@ -112,12 +112,7 @@ pub async fn run(
 ) {
     let mut spills = Spills { directory, file_bytes: history_bytes / FILES, files: Vec::new(), written: 0 };
     let mut polled = VecDeque::new();
-    loop {
-        tokio::select! {
-            biased;
-            () = stopping.wait() => return,
-            () = sleep(POLL_EVERY) => {}
-        }
+    while stopping.run(sleep(POLL_EVERY)).await.is_some() {
         let newest = replica.revision();
         let is_busy = polled.back().is_some_and(|last| newest.saturating_sub(*last) > REVISIONS_MAX as u64);
         polled.push_back(newest);

@@ -87,11 +87,7 @@ impl StateBound {
                 tracing::info!(bytes, member, "the state's memory limit, and the member that sets it");
             }
             logged = now;
-            tokio::select! {
-                biased;
-                () = stopping.wait() => return,
-                () = sleep(ASK_EVERY) => {}
-            }
+            let Some(()) = stopping.run(sleep(ASK_EVERY)).await else { return };
         }
     }
 

@@ -297,11 +297,7 @@ impl Usage {
                     // again.
                     let _ = blocking(move || usage.count(&replica)).await;
                 }
-                tokio::select! {
-                    biased;
-                    () = stopping.wait() => return,
-                    () = sleep(POLL_EVERY.max(begun.elapsed() * COUNT_SHARE)) => {}
-                }
+                let Some(()) = stopping.run(sleep(POLL_EVERY.max(begun.elapsed() * COUNT_SHARE))).await else { return };
             }
         });
     }

@@ -143,14 +143,9 @@ where
     F: Future<Output = Answer> + Send + 'static,
 {
     let (client, last_heard) = (Client::of(&connection), connection.last_heard());
-    let mut http = tokio::select! {
-        biased;
-        () = closing.wait() => return Ok(()),
-        begun = timeout(HANDSHAKE_TIMEOUT, settings().handshake::<_, Bytes>(Readable::new(connection))) => match begun {
-            Ok(begun) => begun?,
-            Err(_) => return Ok(()),
-        },
-    };
+    let handshake = timeout(HANDSHAKE_TIMEOUT, settings().handshake::<_, Bytes>(Readable::new(connection)));
+    let Some(Ok(begun)) = closing.run(handshake).await else { return Ok(()) };
+    let mut http = begun?;
     let (mut calls, mut pings) = (Calls::default(), Pings::new(http.ping_pong(), last_heard));
     let (mut closed_signal, mut ending) = (pin!(closing.wait()), false);
     poll_fn(|context| {

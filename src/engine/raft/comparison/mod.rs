@@ -116,11 +116,7 @@ impl Comparison {
                 after_each();
                 Runtime::sleep(COMPARE_EVERY).await;
             };
-            tokio::select! {
-                biased;
-                () = self.inner.administrator.stopping.wait() => return,
-                () = compared => {}
-            }
+            let Some(()) = self.inner.administrator.stopping.run(compared).await else { return };
         }
     }
 

@@ -41,11 +41,7 @@ pub async fn run(raft: Raft, pool: Pool, peers: Peers, stopping: Stopping) {
             peers.set_links(links);
         }
     };
-    tokio::select! {
-        biased;
-        () = stopping.wait() => {}
-        () = rounds => {}
-    }
+    stopping.run(rounds).await;
 }
 
 /// Returns `None` if the member doesn't answer.

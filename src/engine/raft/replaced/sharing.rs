@@ -48,11 +48,7 @@ impl Sharing {
                 }
                 Runtime::sleep(RETRY_EVERY).await;
             };
-            tokio::select! {
-                biased;
-                () = self.administrator.stopping.wait() => return,
-                () = round => {}
-            }
+            let Some(()) = self.administrator.stopping.run(round).await else { return };
         }
     }
 

@@ -71,12 +71,8 @@ impl Meeting {
 
     /// Runs until no second cluster can matter any more, or the node stops.
     pub async fn run(self) {
-        tokio::select! {
-            biased;
-            () = self.administrator.stopping.wait() => {}
-            // A failed write stops the node.
-            _ = self.meet() => {}
-        }
+        // A failed write stops the node.
+        self.administrator.stopping.run(self.meet()).await;
     }
 
     async fn meet(&self) -> io::Result<()> {

@@ -55,11 +55,9 @@ pub async fn record(history: Arc<History>, account: Account, data_dir: Option<Pa
         handover: Handover::default(),
     };
     let takeovers = record_takeovers(&history, &*account.node);
-    tokio::select! {
-        biased;
-        () = stopping.wait() => {}
-        _ = futures::future::join4(takeovers, recorder.run(), thin(&history), measure_disk(&history, data_dir)) => {}
-    }
+    stopping
+        .run(futures::future::join4(takeovers, recorder.run(), thin(&history), measure_disk(&history, data_dir)))
+        .await;
 }
 
 /// Tells the other members that this member is shutting down cleanly.
