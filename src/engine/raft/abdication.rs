@@ -8,13 +8,12 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::join_all;
-use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_proto::v1::MemberStatus;
 use ringfence_replica::Stopping;
 
 use super::{
-    handle::Raft,
+    handle::{Raft, leading_term, membership},
     majority::has_majorities,
     network::{forward::Forwarder, pool::Pool},
     quorum::Quorum,
@@ -82,9 +81,7 @@ impl Abdication {
     /// Returns `None` unless this member leads.
     fn progress(&self) -> Option<Progress> {
         let committed = self.raft.data_metrics().borrow_watched().local_committed.map(|id| id.index);
-        let server = self.raft.server_metrics();
-        let server = server.borrow_watched();
-        (server.state == ServerState::Leader).then_some((server.vote.leader_id.term, committed))
+        Some((leading_term(&self.raft)?, committed))
     }
 
     /// Returns a sum that grows while any member catches up with this index.
@@ -149,7 +146,7 @@ impl Abdication {
     /// Asks the other voters for their statuses, and returns whether those that count are a
     /// majority.
     async fn is_majority(&self, with_self: bool, counts: fn(Option<&MemberStatus>) -> bool) -> bool {
-        let members = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let members = membership(&self.raft);
         let members = members.membership();
         let counted = members.voter_ids().map(|to| async move {
             if to == *self.raft.node_id() {

@@ -16,11 +16,11 @@ use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligible, Member};
 use ringfence_replica::Stopping;
 
 use super::{
-    handle::Raft,
+    handle::{Raft, membership},
     network::pool::Pool,
     newcomer::{check_addresses, expect_itself},
     runtime::Runtime,
-    types::{Addresses, LogId, TypeConfig},
+    types::{Addresses, LogId, StoredMembership, TypeConfig},
 };
 
 /// Maximum replication lag, in entries, at which a learner may be promoted. A learner catches up on
@@ -95,29 +95,16 @@ impl Administrator {
 
     /// Returns the members in this node's newest configuration, ordered by id.
     pub fn members(&self) -> Vec<Member> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
-        let member = |(id, addresses): (&u64, &Addresses)| Member {
-            id: *id,
-            client_address: addresses.client.clone(),
-            peer_address: addresses.peer.clone(),
-            voter: voters.contains(id),
-        };
-        metrics.membership_config.nodes().map(member).collect()
+        members_in(&membership(&self.raft))
     }
 
     fn is_member(&self, id: u64) -> bool {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.get_node(&id).is_some()
+        membership(&self.raft).get_node(&id).is_some()
     }
 
     /// Returns the voters in this node's newest configuration.
     pub fn voters(&self) -> BTreeSet<u64> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.voter_ids().collect()
+        membership(&self.raft).voter_ids().collect()
     }
 
     async fn add_learner(&self, member: Member) -> Result<(), AdminError> {
@@ -223,9 +210,7 @@ impl Administrator {
     /// Returns the newest configuration's log id, and its voters without `id`. If a change is in
     /// progress, the voters are those after the change.
     fn voters_without(&self, id: u64) -> (Option<LogId>, BTreeSet<u64>) {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let configuration = &metrics.membership_config;
+        let configuration = membership(&self.raft);
         let voters = configuration.membership().get_joint_config().last().cloned().unwrap_or_default();
         (*configuration.log_id(), voters.into_iter().filter(|voter| *voter != id).collect())
     }
@@ -431,4 +416,15 @@ fn admin_error(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> Ad
         RaftError::APIError(error) => AdminError::Unknown(error.to_string()),
         RaftError::Fatal(_) => AdminError::Stopped,
     }
+}
+
+/// Lists the voters and learners of a configuration.
+pub fn members_in(configuration: &StoredMembership) -> Vec<Member> {
+    let member = |(id, addresses): (&u64, &Addresses)| Member {
+        id: *id,
+        client_address: addresses.client.clone(),
+        peer_address: addresses.peer.clone(),
+        voter: configuration.voter_ids().any(|voter| voter == *id),
+    };
+    configuration.nodes().map(member).collect()
 }

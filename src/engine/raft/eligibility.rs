@@ -8,14 +8,13 @@
 
 use std::{pin::pin, sync::Arc};
 
-use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use parking_lot::Mutex;
 
 use super::{
     admin::Administrator,
     free_space::{FreeSpace, SpaceObserver},
-    handle::Raft,
+    handle::{Raft, leading_term},
     network::leader_contact::LeaderContact,
     quorum::Quorum,
     runtime::Runtime,
@@ -138,11 +137,7 @@ impl Eligibility {
     /// most one transfer per term. If no voter is eligible, this node stays leader, and a later
     /// call may try again unless the node has recovered.
     pub fn give_up_leading(&self) {
-        let term = {
-            let metrics = self.raft().server_metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
-        };
+        let term = leading_term(self.raft());
         if term.is_none() || std::mem::replace(&mut *self.inner.given_up.lock(), term) == term {
             return;
         }

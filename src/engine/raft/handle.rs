@@ -1,7 +1,32 @@
 //! The handle of a running Raft instance. The handle's type refers to the state machine, which
 //! imports [`crate::types`], so defining the handle there would create an import cycle.
 
-use crate::{state_machine::StateMachine, types::TypeConfig};
+use std::sync::Arc;
+
+use openraft::ServerState;
+use openraft_rt::WatchReceiver;
+
+use crate::{
+    state_machine::StateMachine,
+    types::{StoredMembership, TypeConfig},
+};
 
 /// The handle of this member's raft. Clones share one instance.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// The newest configuration that this member knows, committed or not.
+pub fn membership(raft: &Raft) -> Arc<StoredMembership> {
+    raft.server_metrics().borrow_watched().membership_config.clone()
+}
+
+/// The address of a member's peer port; `None` if it isn't a member.
+pub fn peer_address(raft: &Raft, id: u64) -> Option<String> {
+    membership(raft).get_node(&id).map(|addresses| addresses.peer.clone())
+}
+
+/// The term in which this member leads; `None` if it doesn't lead.
+pub fn leading_term(raft: &Raft) -> Option<u64> {
+    let metrics = raft.server_metrics();
+    let metrics = metrics.borrow_watched();
+    (metrics.state == ServerState::Leader).then_some(metrics.vote.leader_id.term)
+}

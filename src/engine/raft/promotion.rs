@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
-use openraft_rt::{AsyncRuntime, WatchReceiver};
+use openraft_rt::AsyncRuntime;
 use ringfence_consensus::Admin;
 
-use super::{admin::Administrator, runtime::Runtime};
+use super::{admin::Administrator, handle::membership, runtime::Runtime};
 
 /// How often the leader looks for learners to promote.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -33,8 +33,6 @@ pub async fn promote_restored(administrator: Administrator) {
 }
 
 fn marked_learners(administrator: &Administrator) -> Vec<u64> {
-    let metrics = administrator.raft.server_metrics();
-    let metrics = metrics.borrow_watched();
-    let membership = metrics.membership_config.membership();
-    membership.learner_ids().filter(|id| membership.get_node(id).is_some_and(|node| node.promote)).collect()
+    let members = membership(&administrator.raft);
+    members.membership().learner_ids().filter(|id| members.get_node(id).is_some_and(|node| node.promote)).collect()
 }

@@ -43,7 +43,7 @@ use ringfence_replica::Stopping;
 use tokio::sync::Notify;
 
 use super::{
-    handle::Raft,
+    handle::{Raft, membership},
     majority::has_majorities,
     network::{forward::Forwarder, pool::Pool},
     runtime::Runtime,
@@ -196,11 +196,7 @@ impl Quorum {
 /// node can lead in that term. A joint configuration needs majorities of both the old and the new
 /// voters. The check uses status requests, which bypass the log, so slow disks don't delay it.
 async fn is_followed(raft: &Raft, pool: &Pool, term: u64, deadline: Duration) -> bool {
-    let (id, membership) = {
-        let metrics = raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        (metrics.id, metrics.membership_config.membership().clone())
-    };
+    let (id, membership) = (*raft.node_id(), membership(raft).membership().clone());
     let follows = membership.voter_ids().map(|to| {
         let address = membership.get_node(&to).map(|addresses| addresses.peer.as_str());
         async move {

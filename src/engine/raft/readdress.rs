@@ -11,7 +11,9 @@ use ringfence_consensus::Member;
 use ringfence_proto::storage as pb;
 
 use super::{
-    NodeSettings, StartError, codec,
+    NodeSettings, StartError,
+    admin::members_in,
+    codec,
     disk::{self, directory, verdict},
     engine::{
         LogEngine, Mark, Write,
@@ -51,13 +53,7 @@ pub fn readdress(path: &Path, settings: &NodeSettings, listed: &[Member]) -> Res
     let mut all = in_log(&engine, listed).map_err(at)?;
     all.extend(in_snapshots(&path.join("snapshots"), settings.cluster, listed).map_err(at)?);
     let newest = all.into_iter().max_by_key(|stored| *stored.log_id()).unwrap_or_default();
-    let members = newest.nodes().map(|(id, addresses)| Member {
-        id: *id,
-        client_address: addresses.client.clone(),
-        peer_address: addresses.peer.clone(),
-        voter: newest.voter_ids().any(|voter| voter == *id),
-    });
-    Ok(members.collect())
+    Ok(members_in(&newest))
 }
 
 fn changed(membership: &Membership, listed: &[Member]) -> io::Result<Membership> {

@@ -34,6 +34,7 @@ use ringfence_replica::Stopping;
 use super::{
     admin::{Administrator, Instant},
     codec,
+    handle::membership,
     network::{client::Network, forward::Forwarder},
     participation::Stage,
     replaced::sharing::Sharing,
@@ -107,9 +108,8 @@ impl Readmission {
     fn silent(&self) -> Vec<(u64, Addresses)> {
         let since = Instant::now().checked_sub(self.silence);
         let heard = self.administrator.acknowledged(|sent| since.is_none_or(|since| sent >= since));
-        let metrics = self.administrator.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let nodes = metrics.membership_config.nodes().filter(|(id, _)| !heard.contains(id));
+        let members = membership(&self.administrator.raft);
+        let nodes = members.nodes().filter(|(id, _)| !heard.contains(id));
         nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
     }
 

@@ -5,14 +5,14 @@
 
 use std::time::Duration;
 
-use openraft::ServerState;
-use openraft_rt::{AsyncRuntime, WatchReceiver};
+use openraft_rt::AsyncRuntime;
 use ringfence_consensus::AlarmKind;
 use ringfence_replica::Stopping;
 
 use super::{
     alarms::{Alarms, alarm},
     eligibility::Eligibility,
+    handle::leading_term,
     network::leader_contact::LeaderContact,
     runtime::Runtime,
     stall::{LogPosition, StallObserver as _},
@@ -27,7 +27,7 @@ pub async fn watch(eligibility: Eligibility, heard: LeaderContact, alarms: Alarm
     let (own, mut before, mut checks) = (*eligibility.raft().node_id(), 0, 0_u32);
     while Runtime::timeout(CHECK_EVERY, stopping.wait()).await.is_err() {
         let LogPosition { last, applied } = eligibility.log_position();
-        let leads = eligibility.raft().server_metrics().borrow_watched().state == ServerState::Leader;
+        let leads = leading_term(eligibility.raft()).is_some();
         let last = if leads { Some(last).filter(|_| !eligibility.is_cut_off()) } else { heard.leaders_last_index() };
         // A full disk has its own report.
         let last = last.filter(|_| !eligibility.is_disk_full());

@@ -10,6 +10,7 @@ use ringfence_consensus::{Ineligibility, Ineligible};
 
 use super::{
     admin::{Administrator, Instant},
+    handle::peer_address,
     network::forward::Forwarder,
     runtime::Runtime,
 };
@@ -41,7 +42,8 @@ impl Administrator {
 
     async fn can_lead(&self, id: u64, last: Option<u64>, patience: Duration) -> Result<u64, Ineligibility> {
         let asked = Instant::now();
-        let address = self.peer_address(id).ok_or_else(|| Ineligibility::Unreachable("it was removed".to_owned()))?;
+        let address =
+            peer_address(&self.raft, id).ok_or_else(|| Ineligibility::Unreachable("it was removed".to_owned()))?;
         let forwarder = Forwarder { pool: &self.pool, to: id, address: &address, deadline: patience };
         let status = forwarder.status().await.map_err(|error| Ineligibility::Unreachable(error.reason()))?;
         if status.disk_full {
@@ -65,11 +67,5 @@ impl Administrator {
             Ok(()) => Ok(id),
             Err(_) => Err(Ineligibility::Lags { behind: self.lag(id).entries }),
         }
-    }
-
-    fn peer_address(&self, id: u64) -> Option<String> {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.membership_config.get_node(&id).map(|addresses| addresses.peer.clone())
     }
 }

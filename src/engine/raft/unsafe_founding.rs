@@ -6,14 +6,13 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use openraft_rt::WatchReceiver;
 use parking_lot::Mutex;
 use ringfence_consensus::AlarmKind;
 
 use super::{
     alarms::{Alarms, alarm, named},
     comparison::Comparison,
-    handle::Raft,
+    handle::{Raft, membership},
 };
 
 /// Checks this member's configuration against the cluster's members. Clones share their state.
@@ -35,15 +34,11 @@ impl FoundingCheck {
     /// Raises or clears the alarm.
     pub fn review(&self) {
         let own = *self.raft.node_id();
-        let mut sets = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let mut sets = metrics.membership_config.membership().get_joint_config().clone();
-            // Include learners: they are about to become voters, and the operator should be warned
-            // in advance.
-            sets.push(metrics.membership_config.nodes().map(|(id, _)| *id).collect());
-            sets
-        };
+        let members = membership(&self.raft);
+        let mut sets = members.get_joint_config().clone();
+        // Include learners: they are about to become voters, and the operator should be warned
+        // in advance.
+        sets.push(members.nodes().map(|(id, _)| *id).collect());
         sets.retain(|set| !set.is_empty());
         match danger(own, &self.founders.lock(), &self.without, &self.comparison.have_run(), &sets) {
             Some(message) => self.alarms.raise(own, alarm(AlarmKind::UnsafeFounding, message)),

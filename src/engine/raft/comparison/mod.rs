@@ -26,7 +26,6 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use openraft::ServerState;
 use openraft_rt::{AsyncRuntime, WatchReceiver};
 use parking_lot::Mutex;
 use ringfence_consensus::{Alarm, AlarmKind};
@@ -38,6 +37,7 @@ use self::verdict::Finding;
 use crate::{
     admin::Administrator,
     alarms::{alarm, named},
+    handle::leading_term,
     majority::has_majorities,
     network::{admission::Admission, compare, confirmations::Unconfirmed},
     participation::Stage,
@@ -160,7 +160,7 @@ impl Comparison {
     /// committed entry, so a true result means that the two members' histories have diverged.
     async fn leads_without(&self, index: u64) -> bool {
         let raft = &self.inner.administrator.raft;
-        let leads = raft.server_metrics().borrow_watched().state == ServerState::Leader;
+        let leads = leading_term(raft).is_some();
         let last = raft.data_metrics().borrow_watched().last_log;
         if !leads || last.is_some_and(|last| last.index >= index) {
             return false;

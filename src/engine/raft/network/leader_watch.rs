@@ -31,7 +31,11 @@ use super::{
     peers::Peers,
     pool::Pool,
 };
-use crate::{handle::Raft, majority::has_majorities, runtime::Runtime};
+use crate::{
+    handle::{Raft, membership, peer_address},
+    majority::has_majorities,
+    runtime::Runtime,
+};
 
 /// The pause between two checks while this member has a leader.
 const CHECK_EVERY: Duration = Duration::from_millis(125);
@@ -197,23 +201,17 @@ impl LeaderWatch {
     }
 
     fn configuration(&self) -> Configuration {
-        let metrics = self.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let stored = &metrics.membership_config;
+        let (own, stored) = (*self.raft.node_id(), membership(&self.raft));
         Configuration {
-            own: metrics.id,
+            own,
             index: stored.log_id().as_ref().map_or(0, |id| id.index),
-            is_member: stored.get_node(&metrics.id).is_some(),
+            is_member: stored.get_node(&own).is_some(),
             voters: stored.membership().get_joint_config().clone(),
         }
     }
 
     async fn ask(&self, id: u64, deadline: Duration) -> Option<MemberStatus> {
-        let address = {
-            let metrics = self.raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            metrics.membership_config.get_node(&id)?.peer.clone()
-        };
+        let address = peer_address(&self.raft, id)?;
         let status = Forwarder { pool: &self.pool, to: id, address: &address, deadline }.status().await.ok();
         self.peers.note(id, status.is_some(), Instant::now());
         status

@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::future::{join, join_all};
-use openraft_rt::{AsyncRuntime, WatchReceiver};
+use openraft_rt::AsyncRuntime;
 use ringfence_proto::{peer::PingRequest, v1::PeerLink};
 use ringfence_replica::Stopping;
 
@@ -17,7 +17,10 @@ use super::{
     peers::Peers,
     pool::{Lane, Pool},
 };
-use crate::{handle::Raft, runtime::Runtime};
+use crate::{
+    handle::{Raft, membership},
+    runtime::Runtime,
+};
 
 /// The pause between two rounds, and the timeout of each ping.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -30,7 +33,7 @@ pub async fn run(raft: Raft, pool: Pool, peers: Peers, stopping: Stopping) {
         let mut suspects = BTreeSet::new();
         loop {
             Runtime::sleep(PAUSE).await;
-            let members = raft.server_metrics().borrow_watched().membership_config.clone();
+            let members = membership(&raft);
             let others = members.nodes().filter(|(id, _)| *id != raft.node_id());
             let measurements: Vec<_> = others.map(|(id, addresses)| measure(&pool, *id, &addresses.peer)).collect();
             let mut links: Vec<_> = join_all(measurements).await.into_iter().flatten().collect();

@@ -21,6 +21,7 @@ use ringfence_proto::{peer::Report, v1};
 
 use super::Node;
 use crate::{
+    handle::peer_address,
     network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
     participation::Stage,
     runtime::Runtime,
@@ -233,10 +234,7 @@ impl Node {
     }
 
     fn address(&self, to: u64) -> Result<String, ForwardError> {
-        let metrics = self.inner.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let node = metrics.membership_config.get_node(&to);
-        node.map(|addresses| addresses.peer.clone())
+        peer_address(&self.inner.raft, to)
             .ok_or_else(|| ForwardError::Unreachable(format!("node {to} is not a member")))
     }
 }

@@ -9,12 +9,13 @@ use std::{
 };
 
 use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
-use openraft_rt::{AsyncRuntime, WatchReceiver};
+use openraft_rt::AsyncRuntime;
 use ringfence_consensus::Member;
 use ringfence_proto::storage::DiskRecord;
 
 use crate::{
     admin::Administrator,
+    handle::membership,
     majority::has_majorities,
     network::{admission::Admission, forward::Forwarder},
     participation::Stage,
@@ -59,10 +60,7 @@ impl Sharing {
     pub async fn publish(&self, record: DiskRecord) -> Result<(), String> {
         self.admission.disks.merge(&[record]);
         self.admission.disks.store().await.map_err(|error| error.to_string())?;
-        let voters = {
-            let metrics = self.administrator.raft.server_metrics();
-            metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
-        };
+        let voters = membership(&self.administrator.raft).get_joint_config().clone();
         let others = self.others().filter(|member| member.id != record.node);
         let mut answers: FuturesUnordered<_> = others.map(|member| self.exchange(member)).collect();
         let mut have_it = BTreeSet::from([self.admission.node]);
