@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use openraft::EntryPayload;
-use prost::Message;
 use ringfence_proto::storage as pb;
 
 use crate::types::{Addresses, LeaderId, LogEntry, LogId, Membership, Proposal, StoredMembership, Vote};
@@ -34,11 +33,7 @@ pub fn vote_to(vote: &Vote) -> pb::Vote {
 /// If the message is missing.
 pub fn vote_from(message: Option<&pb::Vote>) -> Result<Vote, DecodeError> {
     let message = message.ok_or(DecodeError::Missing("vote"))?;
-    Ok(if message.committed {
-        Vote::new_committed(message.term, message.node)
-    } else {
-        Vote::new(message.term, message.node)
-    })
+    Ok(Vote { leader_id: LeaderId { term: message.term, node_id: message.node }, committed: message.committed })
 }
 
 /// Encodes the membership.
@@ -101,11 +96,6 @@ pub fn record_to(entry: &LogEntry) -> pb::LogRecord {
         EntryPayload::Membership(membership) => pb::log_record::Payload::Membership(membership_to(membership)),
     };
     pb::LogRecord { log_id: Some(log_id_to(&entry.log_id)), payload: Some(payload) }
-}
-
-/// Serializes a log entry for the disk.
-pub fn record_bytes(entry: &LogEntry) -> Vec<u8> {
-    record_to(entry).encode_to_vec()
 }
 
 /// Decodes a log entry.

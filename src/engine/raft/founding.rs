@@ -231,15 +231,12 @@ impl Founder {
     }
 
     fn names(&self, ids: &BTreeSet<u64>) -> String {
-        join(ids.iter().map(|id| {
+        let name = |id: &u64| {
             let address = self.founders.get(id).map_or("", |addresses| addresses.peer.as_str());
             format!("member {id} ({address})")
-        }))
+        };
+        ids.iter().map(name).collect::<Vec<_>>().join(", ")
     }
-}
-
-fn join(words: impl Iterator<Item = String>) -> String {
-    words.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]

@@ -29,7 +29,6 @@ use ringfence_core::Entry;
 #[cfg(madsim)]
 use ringfence_probes::plant;
 use ringfence_proto::{peer::StatusResponse, storage::DiskRecord};
-use ringfence_replica::Stopping;
 
 use super::{
     admin::{Administrator, Instant},
@@ -76,22 +75,20 @@ pub struct Readmission {
     /// Once a member has acknowledged nothing for this long, the leader asks whether it awaits
     /// readmission.
     pub silence: Duration,
-    /// The stop signal.
-    pub stopping: Stopping,
 }
 
 impl Readmission {
     /// Runs until the member stops.
     pub async fn run(self) {
         let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
-        while self.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
+        while self.administrator.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
             let Some(vote) = self.leading_vote() else { continue };
             let check_member = |(id, addresses)| {
                 let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
                 async move { Some((id, check.await?)) }
             };
             let check = join_all(self.silent().into_iter().map(check_member));
-            let Some(checked) = self.stopping.run(check).await else { return };
+            let Some(checked) = self.administrator.stopping.run(check).await else { return };
             failed = checked.into_iter().flatten().collect();
         }
     }

@@ -11,7 +11,6 @@
 use std::{
     cell::Cell,
     convert::Infallible,
-    fmt,
     future::Future,
     io,
     pin::Pin,
@@ -27,15 +26,10 @@ use ringfence_replica::blocking;
 use super::watch;
 
 /// openraft's async runtime: tokio, or madsim in simulation.
+#[derive(Debug)]
 pub struct Runtime {
     #[cfg(not(madsim))]
     tokio: tokio::runtime::Runtime,
-}
-
-impl fmt::Debug for Runtime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Runtime")
-    }
 }
 
 /// The error of an expired timeout.
@@ -187,9 +181,7 @@ impl rand::TryRng for Random {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for chunk in bytes.chunks_mut(8) {
             let random = self.try_next_u64()?.to_le_bytes();
-            for (byte, value) in chunk.iter_mut().zip(random) {
-                *byte = value;
-            }
+            chunk.copy_from_slice(&random[..chunk.len()]);
         }
         Ok(())
     }

@@ -5,9 +5,7 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     future::Future,
-    ops::Deref,
     pin::Pin,
     sync::{
         Arc,
@@ -63,7 +61,7 @@ impl<T> Shared<T> {
 impl Watch for Watching {
     type Sender<T: Send + Sync> = Sender<T>;
     type Receiver<T: Send + Sync> = Receiver<T>;
-    type Ref<'a, T: Send + 'a> = Borrowed<'a, T>;
+    type Ref<'a, T: Send + 'a> = RwLockReadGuard<'a, T>;
 
     fn channel<T: Send + Sync>(init: T) -> (Sender<T>, Receiver<T>) {
         let shared = Arc::new(Shared {
@@ -74,17 +72,6 @@ impl Watch for Watching {
             receivers: AtomicUsize::new(1),
         });
         (Sender(shared.clone()), Receiver { shared, seen: 0 })
-    }
-}
-
-/// A read guard for the newest value. Senders block while the guard exists.
-pub struct Borrowed<'a, T>(RwLockReadGuard<'a, T>);
-
-impl<T> Deref for Borrowed<'_, T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.0
     }
 }
 
@@ -100,12 +87,6 @@ impl<T> Drop for Sender<T> {
         if self.0.senders.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.wake();
         }
-    }
-}
-
-impl<T> fmt::Debug for Sender<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("watch::Sender")
     }
 }
 
@@ -133,8 +114,8 @@ impl<T: Send + Sync> WatchSender<Watching, T> for Sender<T> {
         true
     }
 
-    fn borrow_watched(&self) -> Borrowed<'_, T> {
-        Borrowed(self.0.value.read_recursive())
+    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+        self.0.value.read_recursive()
     }
 
     fn subscribe(&self) -> Receiver<T> {
@@ -156,25 +137,19 @@ impl<T> Drop for Receiver<T> {
     }
 }
 
-impl<T> fmt::Debug for Receiver<T> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("watch::Receiver")
-    }
-}
-
 impl<T: Send + Sync> WatchReceiver<Watching, T> for Receiver<T> {
     async fn changed(&mut self) -> Result<(), RecvError> {
         Changed { receiver: self, ticket: None }.await
     }
 
-    fn borrow_watched(&self) -> Borrowed<'_, T> {
-        Borrowed(self.shared.value.read_recursive())
+    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+        self.shared.value.read_recursive()
     }
 
-    fn borrow_and_update(&mut self) -> Borrowed<'_, T> {
+    fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         let value = self.shared.value.read_recursive();
         self.seen = self.shared.version.load(Ordering::Acquire);
-        Borrowed(value)
+        value
     }
 }
 

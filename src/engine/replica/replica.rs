@@ -37,6 +37,7 @@ pub trait Observer: Send + Sync {
 }
 
 /// The applied state, with its observers and waiters.
+#[derive(Default)]
 pub struct Replica {
     applied: RwLock<Applied>,
     /// A copy of the applied index that is read without the lock.
@@ -64,16 +65,7 @@ struct Applied {
 impl Replica {
     /// The empty state, with nothing applied.
     pub fn new() -> Arc<Self> {
-        Arc::new(Self {
-            applied: RwLock::default(),
-            index: AtomicU64::new(0),
-            level: AtomicU32::new(0),
-            instance: AtomicU64::new(0),
-            rules: AtomicU64::new(0),
-            observers: RwLock::default(),
-            indexes: Waits::default(),
-            revisions: Waits::default(),
-        })
+        Arc::default()
     }
 
     /// Adds an observer, which sees only the entries that are applied from now on. Call this before

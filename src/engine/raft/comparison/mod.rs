@@ -39,7 +39,7 @@ use crate::{
     alarms::{alarm, named},
     handle::leading_term,
     majority::has_majorities,
-    network::{admission::Admission, compare, confirmations::Unconfirmed},
+    network::{admission::Admission, confirmations::Unconfirmed, forward::Forwarder},
     participation::Stage,
     runtime::Runtime,
 };
@@ -241,8 +241,8 @@ impl Comparison {
         index: u64,
     ) -> FuturesUnordered<futures::future::BoxFuture<'a, (u64, Option<pb::CompareResponse>)>> {
         let ask_one = move |id: u64| async move {
-            let answer = compare::ask(&self.inner.administrator.pool, id, view.others.get(&id)?, index, ANSWER_TIMEOUT);
-            let answer = answer.await?;
+            let (pool, address) = (&self.inner.administrator.pool, view.others.get(&id)?);
+            let answer = Forwarder { pool, to: id, address, deadline: ANSWER_TIMEOUT }.compare(index).await?;
             let is_ours = self.inner.admission.other_instance(id, answer.instance).is_none();
             (is_ours && answer.stage == i32::from(pb::Stage::TakesPart)).then(|| {
                 self.inner.have_run.lock().insert(id);

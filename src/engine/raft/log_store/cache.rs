@@ -59,10 +59,8 @@ impl Cache {
 
     /// Removes the entry at `from` and all later ones.
     pub fn truncate(&mut self, from: u64) {
-        while self.entries.back().is_some_and(|entry| entry.log_id.index >= from) {
-            if let Some(entry) = self.entries.pop_back() {
-                self.bytes -= weight(&entry);
-            }
+        while let Some(entry) = self.entries.pop_back_if(|entry| entry.log_id.index >= from) {
+            self.bytes -= weight(&entry);
         }
         self.durable = self.durable.min(from);
         self.old = self.old.min(from);

@@ -154,8 +154,7 @@ impl LogStore {
 
     /// Whether the log has never had an entry appended or a snapshot installed.
     pub fn is_empty(&self) -> bool {
-        let index = self.shared.index.lock();
-        index.purged.is_none() && index.last.is_none()
+        self.end().is_none()
     }
 
     /// The durable vote. This member has granted no newer vote, and followed no newer leader.

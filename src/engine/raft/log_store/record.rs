@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use prost::Message;
 
 use crate::{codec, engine::Mark, types::LogEntry};
 
@@ -11,7 +12,7 @@ const CHECKSUM_BYTES: usize = 4;
 
 /// Encodes an entry. The checksum covers the index too, so a misplaced record counts as damage.
 pub fn seal_entry(entry: &LogEntry) -> Bytes {
-    seal(&entry.log_id.index.to_be_bytes(), &codec::record_bytes(entry))
+    seal(&entry.log_id.index.to_be_bytes(), &codec::record_to(entry).encode_to_vec())
 }
 
 /// Decodes an entry.
@@ -44,7 +45,7 @@ pub fn seal_mark(mark: Mark, value: &[u8]) -> Bytes {
 ///
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if the value is damaged. The message names the mark.
-pub fn open_mark<M: prost::Message + Default>(mark: Mark, value: &[u8]) -> io::Result<M> {
+pub fn open_mark<M: Message + Default>(mark: Mark, value: &[u8]) -> io::Result<M> {
     let damaged = |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("mark {}: {what}", mark.name()));
     let payload =
         unseal(mark.name().as_bytes(), value).ok_or_else(|| damaged("the checksum doesn't match".to_owned()))?;

@@ -309,26 +309,24 @@ impl Worker {
 }
 
 /// The handle of the worker.
-pub enum Storage {
-    /// The worker runs on its own thread.
+pub struct Storage {
+    /// `None` once the queue is closed.
+    jobs: Mutex<Option<JobSender>>,
     #[cfg(not(madsim))]
-    Thread {
-        /// The job queue; `None` after closing.
-        jobs: Mutex<Option<std::sync::mpsc::Sender<Job>>>,
-        /// The thread; `None` once it was joined.
-        thread: Mutex<Option<std::thread::JoinHandle<()>>>,
-    },
-    /// In simulation, the worker is a task. This is its job queue, or `None` after closing.
-    #[cfg(madsim)]
-    Task(Mutex<Option<tokio::sync::mpsc::UnboundedSender<Job>>>),
+    thread: Mutex<Option<std::thread::JoinHandle<()>>>,
 }
 
 #[cfg(not(madsim))]
+type JobSender = std::sync::mpsc::Sender<Job>;
+#[cfg(madsim)]
+type JobSender = tokio::sync::mpsc::UnboundedSender<Job>;
+
 impl Storage {
     /// Starts the worker.
     ///
     /// # Errors
     /// If the system can't start another thread.
+    #[cfg(not(madsim))]
     pub fn start(mut worker: Worker) -> io::Result<Self> {
         use std::{
             sync::mpsc::RecvTimeoutError,
@@ -361,36 +359,14 @@ impl Storage {
             }
         };
         let thread = std::thread::Builder::new().name("storage".to_owned()).spawn(work)?;
-        Ok(Self::Thread { jobs: Mutex::new(Some(jobs)), thread: Mutex::new(Some(thread)) })
+        Ok(Self { jobs: Mutex::new(Some(jobs)), thread: Mutex::new(Some(thread)) })
     }
 
-    /// Queues a job. After [`Storage::close`], the job is dropped instead, and its waiter is
-    /// notified.
-    pub fn submit(&self, job: Job) {
-        let Self::Thread { jobs, .. } = self;
-        if let Some(jobs) = jobs.lock().as_ref() {
-            // The send can't fail: the thread runs until the queue is closed.
-            let _ = jobs.send(job);
-        }
-    }
-
-    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until the worker
-    /// has ended.
-    pub fn close(&self) {
-        let Self::Thread { jobs, thread } = self;
-        jobs.lock().take();
-        if let Some(thread) = thread.lock().take() {
-            let _ = thread.join();
-        }
-    }
-}
-
-#[cfg(madsim)]
-impl Storage {
     /// Starts the worker.
     ///
     /// # Errors
     /// Never fails in simulation.
+    #[cfg(madsim)]
     pub fn start(mut worker: Worker) -> io::Result<Self> {
         let (jobs, mut queue) = tokio::sync::mpsc::unbounded_channel::<Job>();
         tokio::spawn(async move {
@@ -405,23 +381,26 @@ impl Storage {
                 }
             }
         });
-        Ok(Self::Task(Mutex::new(Some(jobs))))
+        Ok(Self { jobs: Mutex::new(Some(jobs)) })
     }
 
     /// Queues a job. After [`Storage::close`], the job is dropped instead, and its waiter is
     /// notified.
     pub fn submit(&self, job: Job) {
-        let Self::Task(jobs) = self;
-        if let Some(jobs) = jobs.lock().as_ref() {
-            // The send can't fail: the task runs until the queue is closed.
+        if let Some(jobs) = self.jobs.lock().as_ref() {
+            // The send can't fail: the worker runs until the queue is closed.
             let _ = jobs.send(job);
         }
     }
 
-    /// Runs the queued jobs and ends the worker, which releases the engine.
+    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until the worker
+    /// has ended.
     pub fn close(&self) {
-        let Self::Task(jobs) = self;
-        jobs.lock().take();
+        self.jobs.lock().take();
+        #[cfg(not(madsim))]
+        if let Some(thread) = self.thread.lock().take() {
+            let _ = thread.join();
+        }
     }
 }
 

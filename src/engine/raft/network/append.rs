@@ -11,7 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -70,7 +70,7 @@ where
     let in_flight = InFlight::default();
     let sent = in_flight.clone();
     let purged = Arc::new(AtomicBool::new(false));
-    let requests = UntilPurged { requests, purged: purged.clone() };
+    let requests = until_purged(requests, purged.clone());
     let messages = requests.fuse().map(move |request| {
         let message = convert::append_request_to(&request, Some(sender));
         let bytes = message.encoded_len();
@@ -106,19 +106,11 @@ where
 
 /// Forwards requests, and ends the stream when the next request would need purged entries; see
 /// [`NEXT_ENTRY_PURGED`].
-struct UntilPurged<S> {
-    requests: S,
-    purged: Arc<AtomicBool>,
-}
-
-impl<S: Stream + Unpin> Stream for UntilPurged<S> {
-    type Item = S::Item;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<S::Item>> {
-        let purged = self.purged.clone();
-        let next = NEXT_ENTRY_PURGED.sync_scope(purged, || self.requests.poll_next_unpin(context));
-        if self.purged.load(Ordering::Acquire) { Poll::Ready(None) } else { next }
-    }
+fn until_purged<S: Stream + Unpin>(mut requests: S, purged: Arc<AtomicBool>) -> impl Stream<Item = S::Item> + Unpin {
+    futures::stream::poll_fn(move |context| {
+        let next = NEXT_ENTRY_PURGED.sync_scope(purged.clone(), || requests.poll_next_unpin(context));
+        if purged.load(Ordering::Acquire) { Poll::Ready(None) } else { next }
+    })
 }
 
 /// Forwards `messages` until the sender of `given_up` is dropped. The returned stream then ends,

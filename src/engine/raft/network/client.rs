@@ -24,9 +24,10 @@ use tonic::{Status, transport::Channel};
 
 use super::{
     append, convert,
+    forward::Forwarder,
     heartbeats::Heartbeats,
     pool::{Lane, Pool},
-    search::{Follower, Search},
+    search::Search,
     snapshot::send_snapshot,
     trouble::reason,
 };
@@ -39,6 +40,8 @@ use crate::{
     snapshots::{SnapshotFile, Snapshots},
     types::{Addresses, TypeConfig, Vote},
 };
+
+type RpcError = RPCError<TypeConfig>;
 
 /// The initial backoff after a stream opened successfully and then failed. If a stream fails to
 /// open, the retry limiter delays the next attempt instead.
@@ -138,7 +141,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Link {
-    fn client(&self, lane: Lane) -> Result<pb::peer_client::PeerClient<Channel>, RPCError<TypeConfig>> {
+    fn client(&self, lane: Lane) -> Result<pb::peer_client::PeerClient<Channel>, RpcError> {
         self.network.pool.client(&self.address, lane).map_err(|status| rpc_error(&status))
     }
 
@@ -183,14 +186,14 @@ impl Link {
     ///
     /// # Errors
     /// If another client for the same member has used up the allowed attempt during the wait.
-    async fn wait_for_retry(&self) -> Result<(), RPCError<TypeConfig>> {
+    async fn wait_for_retry(&self) -> Result<(), RpcError> {
         let limiter = self.network.pool.limiter();
         let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
         Runtime::sleep(left).await;
         limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
     }
 
-    fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RPCError<TypeConfig>> {
+    fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RpcError> {
         self.network.pool.record_attempt(self.target, &self.address, result).map_err(|status| rpc_error(&status))
     }
 
@@ -200,7 +203,7 @@ impl Link {
         &self,
         option: &RPCOption,
         call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
-    ) -> Result<T, RPCError<TypeConfig>> {
+    ) -> Result<T, RpcError> {
         let timeout = option.soft_ttl() + self.network.reply_timeout * 2;
         self.record_attempt(without_outer_timeout(within(timeout, call)).await)
     }
@@ -208,9 +211,9 @@ impl Link {
     async fn probe(
         &mut self,
         probe: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
         let Network { pool, reply_timeout, .. } = &self.network;
-        let follower = Follower { pool, id: self.target, address: &self.address, timeout: *reply_timeout };
+        let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
         let answer = self.search.probe(&follower, probe).await;
         answer.inspect(|answer| self.note_answer(answer)).map_err(|status| rpc_error(&status))
     }
@@ -220,7 +223,7 @@ impl Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
         pre: bool,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         // Don't request votes before this member takes part in Raft. Other founders rely on the
         // fact that a member at an earlier stage has never been leader and has acknowledged
         // nothing.
@@ -260,7 +263,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
         self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
         // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
@@ -291,10 +294,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>, RPCError<TypeConfig>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -335,7 +335,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         self.ask_vote(rpc, option, false).await
     }
 
@@ -343,7 +343,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         self.ask_vote(rpc, option, true).await
     }
 
@@ -380,7 +380,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let request = pb::TransferLeaderRequest {
             sender: self.sender(),
             from: Some(codec::vote_to(rpc.from_leader())),
@@ -414,7 +414,7 @@ fn not_now() -> Status {
 
 /// Converts a failure into openraft's `Unreachable` error, which makes openraft back off. Immediate
 /// retries would only add load to a failing member.
-fn rpc_error(status: &Status) -> RPCError<TypeConfig> {
+fn rpc_error(status: &Status) -> RpcError {
     RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
 }
 
@@ -422,7 +422,7 @@ fn streaming_error(status: &Status) -> StreamingError<TypeConfig> {
     StreamingError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
 }
 
-fn network_error(error: &codec::DecodeError) -> RPCError<TypeConfig> {
+fn network_error(error: &codec::DecodeError) -> RpcError {
     RPCError::Network(NetworkError::new(error))
 }
 

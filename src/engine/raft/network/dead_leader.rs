@@ -24,7 +24,6 @@ use ringfence_replica::Stopping;
 use super::pool::Pool;
 use crate::{
     eligibility::Eligibility,
-    handle::Raft,
     runtime::Runtime,
     types::{TypeConfig, Vote},
 };
@@ -41,9 +40,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(25);
 /// Starts an early election when the leader's process dies. Clones share their state.
 #[derive(Clone)]
 pub struct DeadLeaderDetector {
-    raft: Raft,
     pool: Pool,
-    node: u64,
     eligibility: Eligibility,
     stopping: Stopping,
     /// Set while a check of the leader runs, so that only one runs at a time.
@@ -59,8 +56,8 @@ struct Suspect {
 }
 
 impl DeadLeaderDetector {
-    pub fn new(raft: Raft, pool: Pool, node: u64, eligibility: Eligibility, stopping: Stopping) -> Self {
-        Self { raft, pool, node, eligibility, stopping, checking: Arc::default() }
+    pub fn new(pool: Pool, eligibility: Eligibility, stopping: Stopping) -> Self {
+        Self { pool, eligibility, stopping, checking: Arc::default() }
     }
 
     /// Tells the detector that the replication stream from `leader` broke.
@@ -92,14 +89,14 @@ impl DeadLeaderDetector {
             return;
         }
         tracing::info!(leader, "the leader's port is closed; standing for election");
-        let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, self.node, None);
+        let request = TransferLeaderRequest::<TypeConfig>::new(suspect.vote, *self.eligibility.raft().node_id(), None);
         // If this node can't stand for election now, the election timeout is the fallback.
-        let _ = self.raft.handle_transfer_leader(request).await;
+        let _ = self.eligibility.raft().handle_transfer_leader(request).await;
     }
 
     /// Returns `None` if this node no longer follows `leader`, or can't stand for election.
     fn suspect(&self, leader: u64) -> Option<Suspect> {
-        let metrics = self.raft.server_metrics();
+        let metrics = self.eligibility.raft().server_metrics();
         let metrics = metrics.borrow_watched();
         if !self.eligibility.may_stand()
             || metrics.current_leader != Some(leader)
@@ -110,7 +107,7 @@ impl DeadLeaderDetector {
         let address = metrics.membership_config.get_node(&leader)?.peer.clone();
         let mut others: Vec<u64> = metrics.membership_config.voter_ids().filter(|id| *id != leader).collect();
         others.sort_unstable();
-        let rank = others.iter().position(|id| *id == self.node)?;
+        let rank = others.iter().position(|id| *id == metrics.id)?;
         Some(Suspect { vote: metrics.vote, address, rank: u32::try_from(rank).ok()? })
     }
 }

@@ -36,7 +36,6 @@ macro_rules! ask {
 pub mod admission;
 pub mod append;
 pub mod client;
-pub mod compare;
 pub mod confirmations;
 pub mod convert;
 pub mod dead_leader;

@@ -5,18 +5,12 @@
 //! call asks whether the follower has the last committed entry. If so, the probes below that entry
 //! need no call. Their answers concern only committed entries, so they can't commit anything.
 
-use std::time::Duration;
-
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult};
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use tonic::Status;
 
-use super::{
-    convert,
-    pool::{Lane, Pool},
-    traffic::transfer_time,
-};
+use super::{convert, forward::Forwarder, pool::Lane, traffic::transfer_time};
 use crate::{
     runtime::Runtime,
     types::{LogId, TypeConfig},
@@ -36,24 +30,12 @@ pub enum Search {
     Ended,
 }
 
-/// The follower that a search calls.
-pub struct Follower<'a> {
-    /// The connections to the other members.
-    pub pool: &'a Pool,
-    /// The follower's id.
-    pub id: u64,
-    /// The follower's peer address.
-    pub address: &'a str,
-    /// The timeout for a small request.
-    pub timeout: Duration,
-}
-
 impl Search {
     /// Returns the follower's answer to a probe.
     ///
     /// # Errors
     /// If a call fails. The search then forgets what it knew.
-    pub async fn probe(&mut self, follower: &Follower<'_>, probe: &Request) -> Answer {
+    pub async fn probe(&mut self, follower: &Forwarder<'_>, probe: &Request) -> Answer {
         let Request { vote, leader_commit, .. } = *probe;
         let last = last_of(probe);
         let is_own = last.is_some_and(|last| last.leader_id.term == vote.leader_id.term);
@@ -80,16 +62,16 @@ fn last_of(request: &Request) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
-impl Follower<'_> {
+impl Forwarder<'_> {
     async fn append(&self, request: &Request) -> Answer {
-        let message = convert::append_request_to(request, Some(self.pool.sender(self.id)));
+        let message = convert::append_request_to(request, Some(self.pool.sender(self.to)));
         let bytes = message.encoded_len();
         self.pool.traffic().sends(bytes);
         let mut client = self.pool.call_client(self.address, Lane::Forward)?;
-        let call = ask!("stream", self.id, client.append(message));
-        let answer = Runtime::timeout(self.timeout + transfer_time(bytes), call).await;
+        let call = ask!("stream", self.to, client.append(message));
+        let answer = Runtime::timeout(self.deadline + transfer_time(bytes), call).await;
         let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
-        let answer = self.pool.record_attempt(self.id, self.address, answer)?.into_inner();
+        let answer = self.pool.record_attempt(self.to, self.address, answer)?.into_inner();
         Ok(match convert::append_response_from(&answer).map_err(|error| Status::internal(error.to_string()))? {
             AppendEntriesResponse::Success => Ok(last_of(request)),
             AppendEntriesResponse::PartialSuccess(last) => Ok(last),

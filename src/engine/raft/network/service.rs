@@ -29,7 +29,7 @@ use crate::{
     participation::Participation,
     restored::meeting::Meeting,
     snapshots::{SnapshotFile, Snapshots, Unfinished},
-    types::{LogId, TypeConfig, Vote},
+    types::{TypeConfig, Vote},
 };
 
 type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
@@ -74,15 +74,12 @@ pub struct PeerService {
 pub type AppendAnswers = Pin<Box<dyn Stream<Item = Result<pb::AppendResponse, Status>> + Send>>;
 
 impl PeerService {
-    fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
-        self.admission.check(sender)
-    }
-
     async fn append_entries(
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
-        self.admission.foreign_history.check(&mut request, committed(&self.raft))?;
+        let committed = self.raft.data_metrics().borrow_watched().local_committed;
+        self.admission.foreign_history.check(&mut request, committed)?;
         self.raft.append_entries(request).await.map_err(unavailable)
     }
 
@@ -122,7 +119,7 @@ impl PeerService {
     async fn enter(&self, start: pb::SnapshotStart, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let _entering = self.participation.entering().await;
         // This member may have entered a cluster while the snapshot arrived.
-        self.check(start.sender.as_ref())?;
+        self.admission.check(start.sender.as_ref())?;
         if !self.participation.expect_readmission(&start)? {
             return self.install(vote, snapshot).await;
         }
@@ -168,20 +165,15 @@ impl PeerService {
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self.raft.stream_append(requests).map(|answer| match answer {
-            Ok(answer) => Ok(convert::stream_response_to(&answer)),
-            Err(fatal) => Err(Status::unavailable(fatal.to_string())),
-        });
+        let answers = self
+            .raft
+            .stream_append(requests)
+            .map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
         let last_word = futures::stream::once(async move { refused.lock().take() });
         let answers = answers.chain(last_word.filter_map(|refused| async move { refused.map(Err) }));
         let stopping = self.stopping.clone();
         Box::pin(answers.take_until(async move { stopping.wait().await }))
     }
-}
-
-/// The newest entry that this member knows to be committed.
-fn committed(raft: &Raft) -> Option<LogId> {
-    raft.data_metrics().borrow_watched().local_committed
 }
 
 #[tonic::async_trait]
@@ -197,7 +189,7 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
         let message = request.into_inner();
-        self.check(message.sender.as_ref())?;
+        self.admission.check(message.sender.as_ref())?;
         self.participation.expect_follows(message.sender.as_ref())?;
         if message.confirms_read && self.log.vote().is_some_and(|own| message.vote == Some(codec::vote_to(&own))) {
             return Ok(Response::new(convert::append_response_to(&AppendEntriesResponse::Success)));
@@ -211,7 +203,7 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         let message = request.into_inner();
-        self.check(message.sender.as_ref())?;
+        self.admission.check(message.sender.as_ref())?;
         self.participation.expect_takes_part(message.sender.as_ref())?;
         let vote = codec::vote_from(message.vote.as_ref()).map_err(|error| invalid(&error))?;
         let (disks, candidate) = (&self.admission.disks, message.sender.unwrap_or_default());
@@ -252,7 +244,7 @@ impl pb::peer_server::Peer for PeerService {
         let Some(pb::snapshot_chunk::Chunk::Start(start)) = first else {
             return Err(Status::invalid_argument("a snapshot stream must begin with a start message"));
         };
-        self.check(start.sender.as_ref())?;
+        self.admission.check(start.sender.as_ref())?;
         let readmitted = self.participation.expect_readmission(&start)?;
         expect_space(self.free_space.holds(start.bytes))?;
         let vote = codec::vote_from(start.vote.as_ref()).map_err(|error| invalid(&error))?;
@@ -272,7 +264,7 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::TransferLeaderRequest>,
     ) -> Result<Response<pb::TransferLeaderResponse>, Status> {
         let message = request.into_inner();
-        self.check(message.sender.as_ref())?;
+        self.admission.check(message.sender.as_ref())?;
         self.participation.expect_takes_part(message.sender.as_ref())?;
         if message.to == self.admission.node && !self.eligibility.may_stand() {
             return Err(Status::resource_exhausted("the member's disk is full, or stalls"));
@@ -287,7 +279,7 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeResponse>, Status> {
         let message = request.into_inner();
-        self.check(message.sender.as_ref())?;
+        self.admission.check(message.sender.as_ref())?;
         let requests = message.requests.into_iter().map(codec::request_from).collect::<Result<_, _>>();
         let requests = requests.map_err(|error| invalid(&error))?;
         use pb::propose_response::Result as Message;
@@ -307,7 +299,7 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::ReadIndexRequest>,
     ) -> Result<Response<pb::ReadIndexResponse>, Status> {
         let request = request.into_inner();
-        self.check(request.sender.as_ref())?;
+        self.admission.check(request.sender.as_ref())?;
         use pb::read_index_response::Result as Message;
         if let Some(index) = self.index_confirmed_by(&request).await {
             return Ok(Response::new(pb::ReadIndexResponse { result: Some(Message::Index(index)) }));
@@ -323,14 +315,14 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn admin(&self, request: Request<pb::AdminRequest>) -> Result<Response<pb::AdminResponse>, Status> {
         let message = request.into_inner();
-        self.check(message.sender.as_ref())?;
+        self.admission.check(message.sender.as_ref())?;
         let admin = convert::admin_from(message).map_err(|error| invalid(&error))?;
         let result = self.administrator.admin(admin).await;
         Ok(Response::new(convert::admin_response_to(result)))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {
-        self.check(request.into_inner().sender.as_ref())?;
+        self.admission.check(request.into_inner().sender.as_ref())?;
         // Refuse while stopping. If this member answered, the leader could choose it as successor,
         // and the leadership transfer would fail.
         if self.stopping.is_stopping() {
@@ -359,7 +351,7 @@ impl pb::peer_server::Peer for PeerService {
         request: Request<pb::ShareDisksRequest>,
     ) -> Result<Response<pb::ShareDisksResponse>, Status> {
         let pb::ShareDisksRequest { sender, disks } = request.into_inner();
-        self.check(sender.as_ref())?;
+        self.admission.check(sender.as_ref())?;
         self.participation.expect_takes_part(sender.as_ref())?;
         if sender.is_some_and(|sender| self.admission.may_be_foreign(&sender)) {
             return Err(Status::failed_precondition("the sender doesn't know its cluster's instance yet"));
@@ -378,7 +370,7 @@ impl pb::peer_server::Peer for PeerService {
 
     async fn exchange(&self, request: Request<pb::ExchangeRequest>) -> Result<Response<pb::Report>, Status> {
         let pb::ExchangeRequest { sender, report } = request.into_inner();
-        self.check(sender.as_ref())?;
+        self.admission.check(sender.as_ref())?;
         let from = sender.map_or(0, |sender| sender.node);
         Ok(Response::new(self.forwards.exchange(from, report.unwrap_or_default())))
     }

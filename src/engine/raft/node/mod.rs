@@ -111,7 +111,7 @@ impl Inner {
             Runtime::spawn(self.meeting.clone().run());
         }
         Runtime::spawn(sharing.clone().run());
-        Runtime::spawn(Readmission { administrator, network, sharing, silence, stopping: stopping() }.run());
+        Runtime::spawn(Readmission { administrator, network, sharing, silence }.run());
         let kept = Retention { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
         let (log, snapshots) = (self.log.clone(), self.snapshots.clone());
         Runtime::spawn(upkeep::keep_short(growth, kept, raft(), log, snapshots, stopping()));
@@ -179,14 +179,7 @@ impl Node {
         // before it elects itself.
         config.enable_elect = participation.origin().is_none();
         let (snapshots, alarms) = (disk.snapshots.clone(), Alarms::default());
-        let network = Network {
-            pool: pool.clone(),
-            snapshots,
-            participation: participation.clone(),
-            disks,
-            reply_timeout: patience,
-            alarms,
-        };
+        let network = Network { pool, snapshots, participation, disks, reply_timeout: patience, alarms };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
         let checkpoints = machine.checkpoints();
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;
@@ -214,8 +207,7 @@ impl Node {
         let (heard, quorum) = (LeaderContact::default(), Quorum::default());
         let (free_space, stall) = (disk.free_space.clone(), disk.stall.clone());
         let eligibility = Eligibility::new(administrator.clone(), free_space, stall, quorum.clone(), heard.clone());
-        let dead_leader =
-            DeadLeaderDetector::new(raft.clone(), pool.clone(), settings.id, eligibility.clone(), stopping.clone());
+        let dead_leader = DeadLeaderDetector::new(pool.clone(), eligibility.clone(), stopping.clone());
         let admission = Admission {
             foreign_history: ForeignHistory::default(),
             cluster: settings.cluster,

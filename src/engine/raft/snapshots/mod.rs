@@ -186,7 +186,7 @@ impl Snapshots {
         let number = self.inner.unfinished.fetch_add(1, Ordering::Relaxed);
         let name = format!("{number}{UNFINISHED}");
         let out = self.inner.files.create(&name)?;
-        Ok(Unfinished { snapshots: self.clone(), name, out: Counted { out, bytes: 0 }, finished: false })
+        Ok(Unfinished { snapshots: self.clone(), name, out, bytes: 0, finished: false })
     }
 
     /// Makes a file the newest snapshot, and returns its state. Removes all other snapshots, unless
@@ -309,7 +309,8 @@ impl Snapshots {
 pub struct Unfinished {
     snapshots: Snapshots,
     name: String,
-    out: Counted,
+    out: Box<dyn FileWriter>,
+    bytes: u64,
     finished: bool,
 }
 
@@ -319,12 +320,13 @@ impl Unfinished {
     /// # Errors
     /// Any I/O error from the disk.
     pub fn add(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.bytes += bytes.len() as u64;
         io::Write::write_all(&mut self.out, bytes)
     }
 
     /// The number of bytes written so far.
     pub fn bytes(&self) -> u64 {
-        self.out.bytes
+        self.bytes
     }
 
     /// Syncs, reads and verifies a received file. The file keeps its temporary name until
@@ -333,7 +335,7 @@ impl Unfinished {
     /// # Errors
     /// See [`format::read`].
     pub fn receive(mut self) -> io::Result<(SnapshotMeta, Box<SnapshotFile>)> {
-        self.out.out.sync()?;
+        self.out.sync()?;
         let home = self.snapshots.clone();
         let (mut input, _) = home.inner.files.open(&self.name)?;
         let (meta, state) = format::read(&mut *input, home.inner.cluster)?;
@@ -343,7 +345,7 @@ impl Unfinished {
 
     fn finish(&mut self, meta: &SnapshotMeta) -> io::Result<String> {
         if kept(Rule::SnapshotSynced) {
-            self.out.out.sync()?;
+            self.out.sync()?;
         } else {
             io::Write::flush(&mut self.out)?;
         }
@@ -361,24 +363,6 @@ impl Drop for Unfinished {
             // If removal fails, the next start removes the file.
             let _ = self.snapshots.inner.files.remove(&self.name);
         }
-    }
-}
-
-/// A writer that counts its bytes.
-struct Counted {
-    out: Box<dyn FileWriter>,
-    bytes: u64,
-}
-
-impl io::Write for Counted {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.out.write(bytes)?;
-        self.bytes += written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.out.flush()
     }
 }
 

@@ -16,11 +16,7 @@ use openraft::{
 
 use super::harness::{CLUSTER, Disks, PATIENCE, Plan, network, stop_all};
 use crate::{
-    network::{
-        append::Transport,
-        pool::Pool,
-        search::{Follower, Search},
-    },
+    network::{append::Transport, forward::Forwarder, pool::Pool, search::Search},
     types::{Addresses, LeaderId, LogEntry, LogId, Payload, TypeConfig, Vote},
 };
 
@@ -120,7 +116,7 @@ async fn replication_uses_a_link_if_the_member_supports_links() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_probes_beyond_a_followers_known_committed_entry_need_a_call() {
     let (port, pool) = (Port::open(), Pool::new(CLUSTER, 1, Duration::ZERO));
-    let follower = Follower { pool: &pool, id: 2, address: &port.address.to_string(), timeout: PATIENCE };
+    let follower = Forwarder { pool: &pool, to: 2, address: &port.address.to_string(), deadline: PATIENCE };
     let entry = |index| LogId { leader_id: LeaderId { term: 1, node_id: 3 }, index };
     let probe = |index| AppendEntriesRequest {
         vote: Vote::new_committed(2, 1),

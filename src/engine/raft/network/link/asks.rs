@@ -6,6 +6,7 @@
 
 use std::{
     collections::HashMap,
+    future::poll_fn,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -93,12 +94,9 @@ impl CallLink {
             let wire = dial(&inner.port, Kind::Asks).await?;
             Ok(wire.map(|wire| {
                 let (calling, calls) = mpsc::channel(OPEN_MAX);
-                Runtime::spawn(CallerEnd {
-                    wire: Framed::new(wire, frames()),
-                    calls,
-                    in_flight: HashMap::new(),
-                    last: 0,
-                });
+                let mut end =
+                    CallerEnd { wire: Framed::new(wire, frames()), calls, in_flight: HashMap::new(), last: 0 };
+                Runtime::spawn(poll_fn(move |context| end.poll_on(context).map(log_end)));
                 calling
             }))
         });
@@ -185,9 +183,7 @@ impl CallerEnd {
             None => Err(Status::unimplemented("the answer comes from a newer version")),
         });
     }
-}
 
-impl CallerEnd {
     /// Delivers replies and sends queued calls. Returns `Ready` when the link closes.
     fn poll_on(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Status>> {
         while let Poll::Ready(reply) = self.wire.poll_next_unpin(context) {
@@ -218,14 +214,6 @@ impl CallerEnd {
     }
 }
 
-impl Future for CallerEnd {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.poll_on(context).map(log_end)
-    }
-}
-
 /// Logs how a link ended.
 fn log_end(ended: Result<(), Status>) {
     if let Err(error) = ended {
@@ -239,7 +227,8 @@ where
     W: Wire,
     F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Send + Unpin,
 {
-    ResponderEnd { wire: Framed::new(wire, frames()), answer, open: FuturesUnordered::new() }
+    let mut end = ResponderEnd { wire: Framed::new(wire, frames()), answer, open: FuturesUnordered::new() };
+    poll_fn(move |context| end.poll_on(context).map(log_end))
 }
 
 struct ResponderEnd<W, F> {
@@ -272,13 +261,5 @@ impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin
         }
         ready!(Pin::new(&mut self.wire).poll_flush(context))?;
         Poll::Pending
-    }
-}
-
-impl<W: Wire, F: FnMut(pb::LinkAsk) -> BoxFuture<'static, pb::LinkReply> + Unpin> Future for ResponderEnd<W, F> {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        self.poll_on(context).map(log_end)
     }
 }
