@@ -315,11 +315,10 @@ impl Issuer {
 
 fn read(file: &Path) -> Result<Vec<u8>, JwtError> {
     let unusable = |why: String| JwtError::Keys { file: file.to_owned(), why };
-    match std::fs::metadata(file) {
-        Ok(found) if found.len() > FILE_BYTES_MAX => Err(unusable("is too large for a file of keys".to_owned())),
-        Ok(_) => std::fs::read(file).map_err(|error| unusable(format!("can't be read: {error}"))),
-        Err(error) => Err(unusable(format!("can't be read: {error}"))),
+    if std::fs::metadata(file).is_ok_and(|found| found.len() > FILE_BYTES_MAX) {
+        return Err(unusable("is too large for a file of keys".to_owned()));
     }
+    std::fs::read(file).map_err(|error| unusable(format!("can't be read: {error}")))
 }
 
 fn parse(parser: Parser, file: &Path, contents: &[u8]) -> Result<Vec<Key>, JwtError> {

@@ -115,7 +115,6 @@ pub fn write(text: &mut Text) {
         ("zookeeper_connections", "Connected ZooKeeper clients.", &ZOOKEEPER_CONNECTIONS),
         ("zookeeper_watches", "Watches of ZooKeeper clients.", &ZOOKEEPER_WATCHES),
     ] {
-        text.family(name, "gauge", help);
-        text.sample(name, &[], gauge.get());
+        text.single(name, "gauge", help, gauge.get());
     }
 }

@@ -26,12 +26,11 @@ use crate::{
     HTTP,
     error::TlsError,
     failures::{self, HandshakeFailure, Side},
-    greeted::Greeted,
+    greeted::{self, Greeted},
     group::Group,
     material::{Material, server_name},
     renewed::Renewed,
-    verifiers,
-    verifiers::provider,
+    verifiers::{self, provider},
 };
 
 /// A TLS connection that both sides have accepted.
@@ -156,7 +155,7 @@ impl Connector {
         let config = self.renewed.current().await;
         let dialled = async {
             let (stream, round_trip) = self.shake_hands(&host, config).await?;
-            Greeted::by_server(stream, round_trip).await.map_err(|error| self.explain(&error, &host.name.to_str()))
+            greeted::by_server(stream, round_trip).await.map_err(|error| self.explain(&error, &host.name.to_str()))
         };
         let failure = match dialled.await {
             Ok(greeted) => return Ok(TokioIo::new(greeted)),
