@@ -5,7 +5,8 @@ use std::fmt;
 use super::origin::Origin;
 
 /// All problems of an invalid configuration.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .problems.join("\n"))]
 pub struct ConfigError {
     problems: Vec<String>,
 }
@@ -21,14 +22,6 @@ impl ConfigError {
         &self.problems
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problems.join("\n"))
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// Gathers problems, so that the user sees all of them at once.
 #[derive(Default)]
