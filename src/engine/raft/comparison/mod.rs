@@ -13,7 +13,6 @@
 //! A member never quarantines another member. Nothing is blocked by a member that doesn't answer,
 //! or that runs a release without this comparison.
 
-mod checkpoints;
 mod verdict;
 
 use std::{
@@ -32,7 +31,6 @@ use ringfence_consensus::{Alarm, AlarmKind};
 use ringfence_proto::peer as pb;
 use ringfence_replica::Replica;
 
-pub use self::checkpoints::Checkpoints;
 use self::verdict::Finding;
 use crate::{
     admin::Administrator,
@@ -42,6 +40,7 @@ use crate::{
     network::{admission::Admission, confirmations::Unconfirmed, forward::Forwarder},
     participation::Stage,
     runtime::Runtime,
+    state_machine::checkpoints::Checkpoints,
 };
 
 /// The pause between two comparisons. A comparison takes up to two rounds of requests, so a member

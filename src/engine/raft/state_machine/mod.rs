@@ -16,8 +16,8 @@ use ringfence_core::{State, levels::file_format, query::Stats};
 use ringfence_replica::{Replica, blocking};
 use tokio::time::Instant;
 
+use self::checkpoints::Checkpoints;
 use super::{
-    comparison::Checkpoints,
     disk::Disk,
     free_space::FreeSpace,
     growth::Growth,
@@ -27,6 +27,7 @@ use super::{
     types::{Applied, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
+pub mod checkpoints;
 #[cfg(madsim)]
 mod mistakes;
 
