@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::command::{Mode, Revision, SessionId, Token};
-use crate::keyspace::PackedVersion;
+use crate::keyspace::packed::PackedVersion;
 use crate::refusal::Refusal;
 use crate::tree::acl::NodeChange;
 use crate::tree::command::TreeReply;

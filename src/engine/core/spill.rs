@@ -18,7 +18,7 @@ use std::io;
 use std::sync::Arc;
 
 use crate::command::Revision;
-use crate::keyspace::PastVersion;
+use crate::keyspace::history::past_version::PastVersion;
 
 /// Storage for spilled versions. Written bytes never change, and stay readable until the `Spill` is
 /// dropped.

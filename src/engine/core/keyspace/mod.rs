@@ -12,8 +12,8 @@
 //! - At or below the compacted revision, a key has at most one version, which isn't a tombstone.
 //! - The history's lists of changes contain exactly the versions above the compacted revision.
 
-mod history;
-mod packed;
+pub(crate) mod history;
+pub(crate) mod packed;
 mod verify;
 
 use std::io;

@@ -3,7 +3,7 @@
 //! A reader gets a [`PastVersion`], and its value from [`History::read`]. Only this module knows
 //! that versions may have been spilled to files.
 
-mod past_version;
+pub(crate) mod past_version;
 mod spills;
 mod versions;
 
