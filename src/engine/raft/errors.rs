@@ -139,7 +139,4 @@ pub enum BootstrapError {
     /// The node is stopping or has failed.
     #[error("the node has stopped")]
     Stopped,
-    /// It is unknown whether the bootstrap succeeded. The caller should try again.
-    #[error("bootstrapping did not complete: {0}")]
-    Unknown(String),
 }

@@ -25,7 +25,7 @@ use ringfence_replica::Stopping;
 use super::{
     handle::Raft,
     network::{forward::Forwarder, pool::Pool},
-    participation::{Participation, Stage},
+    participation::{Participation, Stage, stage_of},
     runtime::Runtime,
     types::Addresses,
 };
@@ -144,7 +144,7 @@ impl Founder {
         let others = others.filter(|_| !ringfence_probes::plant!(BlankFounds));
         let asked = others.map(|(id, addresses)| async move {
             let forwarder = Forwarder { pool: &self.pool, to: *id, address: &addresses.peer, deadline: self.patience };
-            (*id, forwarder.ask_status().await.ok().map(|status| Stage::of_message(status.stage)))
+            (*id, forwarder.ask_status().await.ok().map(|status| stage_of(status.stage)))
         });
         join_all(asked).await.into_iter().collect()
     }

@@ -11,7 +11,7 @@ use std::{
     io,
     sync::{
         Arc,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicI32, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
 };
@@ -34,51 +34,14 @@ use super::{
 const POLL_EVERY: Duration = Duration::from_millis(10);
 
 /// A member's progress towards taking part in raft.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub enum Stage {
-    /// The member votes, acknowledges entries and stands for election.
-    TakesPart,
-    /// The member's disk was empty when it started.
-    Blank,
-    /// The member has written the new cluster's first entry, and waits until all other founders
-    /// have written it too.
-    Founding,
-    /// The member's state [differs](crate::comparison) from the majority's, its disk was
-    /// [replaced](crate::replaced), or its restored cluster was the second one. The member never
-    /// takes part again until its data directory is replaced.
-    Quarantined,
-    /// A restore wrote the member's disk, and the member has yet to found or join the new cluster.
-    Restored,
-}
+///
+/// A member is quarantined if its state [differs](crate::comparison) from the majority's, its disk
+/// was [replaced](crate::replaced), or its restored cluster was the second one.
+pub use ringfence_proto::peer::Stage;
 
-impl Stage {
-    fn from_u8(number: u8) -> Self {
-        [Self::TakesPart, Self::Blank, Self::Founding, Self::Quarantined, Self::Restored][usize::from(number)]
-    }
-
-    /// Converts the stage for a message to another member.
-    pub fn to_message(self) -> pb::Stage {
-        match self {
-            Self::TakesPart => pb::Stage::TakesPart,
-            Self::Blank => pb::Stage::Blank,
-            Self::Founding => pb::Stage::Founding,
-            Self::Quarantined => pb::Stage::Quarantined,
-            Self::Restored => pb::Stage::Restored,
-        }
-    }
-
-    /// Reads another member's stage from its status. An unknown stage, which a newer version may
-    /// send, counts as not taking part.
-    pub fn of_message(stage: i32) -> Self {
-        match pb::Stage::try_from(stage) {
-            Ok(pb::Stage::TakesPart) => Self::TakesPart,
-            Ok(pb::Stage::Founding) => Self::Founding,
-            Ok(pb::Stage::Quarantined) => Self::Quarantined,
-            Ok(pb::Stage::Restored) => Self::Restored,
-            Ok(pb::Stage::Blank) | Err(_) => Self::Blank,
-        }
-    }
+/// Decodes a stage. A newer version's stage counts as [`Stage::Blank`].
+pub fn stage_of(number: i32) -> Stage {
+    Stage::try_from(number).unwrap_or(Stage::Blank)
 }
 
 /// Tracks this member's stage. Clones share their state.
@@ -88,7 +51,7 @@ pub struct Participation {
 }
 
 struct Inner {
-    stage: AtomicU8,
+    stage: AtomicI32,
     /// A run id that changes with every restart. It lets the member refuse a readmission that was
     /// meant for an earlier run.
     start: u64,
@@ -133,7 +96,7 @@ impl Participation {
             disk.identity.change(|identity| (identity.origin, identity.disks) = (None, Vec::new())).await?;
         }
         let inner = Inner {
-            stage: (stage as u8).into(),
+            stage: (stage as i32).into(),
             start: random_id(),
             joins,
             waits_for: Mutex::default(),
@@ -158,7 +121,7 @@ impl Participation {
 
     /// Returns the current stage.
     pub fn stage(&self) -> Stage {
-        Stage::from_u8(self.inner.stage.load(Ordering::Acquire))
+        stage_of(self.inner.stage.load(Ordering::Acquire))
     }
 
     /// Whether this member is blank or founding.
@@ -377,7 +340,7 @@ impl Participation {
     }
 
     fn set(&self, stage: Stage) {
-        let unless_quarantined = |before| (before != Stage::Quarantined as u8).then_some(stage as u8);
+        let unless_quarantined = |before| (before != Stage::Quarantined as i32).then_some(stage as i32);
         let _ = self.inner.stage.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_quarantined);
     }
 }

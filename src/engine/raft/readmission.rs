@@ -35,7 +35,7 @@ use super::{
     codec,
     handle::membership,
     network::{client::Network, forward::Forwarder},
-    participation::Stage,
+    participation::{Stage, stage_of},
     replaced::sharing::Sharing,
     runtime::Runtime,
     snapshots::SnapshotFile,
@@ -115,7 +115,7 @@ impl Readmission {
     async fn awaiting(&self, id: u64, addresses: &Addresses) -> Option<StatusResponse> {
         let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
         let status = Forwarder { pool, to: id, address: &addresses.peer, deadline }.ask_status().await.ok()?;
-        match Stage::of_message(status.stage) {
+        match stage_of(status.stage) {
             Stage::Blank => Some(status),
             Stage::Restored if status.backup == self.network.participation.backup() => Some(status),
             _ => None,

@@ -150,7 +150,7 @@ impl Comparison {
         let checkpoint = checkpoints.up_to(index);
         let is_behind = checkpoint.is_some_and(|checkpoint| checkpoint.index < index);
         let leads_without_it = is_behind && self.leads_without(index).await;
-        let stage = admission.participation.stage().to_message().into();
+        let stage = admission.participation.stage().into();
         pb::CompareResponse { instance, stage, checkpoint, leads_without_it }
     }
 

@@ -252,27 +252,24 @@ pub fn admin_response_from(message: pb::AdminResponse) -> Result<AdminDone, Admi
     if !message.cannot_lead.is_empty() {
         return Err(AdminError::CannotLead(message.cannot_lead.into_iter().map(ineligible_from).collect()));
     }
-    match message.result {
-        Some(Message::Done(_)) => Ok(AdminDone { leader: (message.leader != 0).then_some(message.leader) }),
-        Some(Message::NotLeader(not)) => Err(AdminError::NotLeader { leader: not_leader_from(&not) }),
-        Some(Message::MemberExists(id)) => Err(AdminError::MemberExists(id)),
-        Some(Message::MemberUnknown(id)) => Err(AdminError::MemberUnknown(id)),
-        Some(Message::InvalidAddress(why)) => Err(AdminError::InvalidAddress(why)),
-        Some(Message::LearnerLags(lags)) => {
+    let newer = || AdminError::Unknown("the answer comes from a newer version".to_owned());
+    match message.result.ok_or_else(newer)? {
+        Message::Done(_) => Ok(AdminDone { leader: (message.leader != 0).then_some(message.leader) }),
+        Message::NotLeader(not) => Err(AdminError::NotLeader { leader: not_leader_from(&not) }),
+        Message::MemberExists(id) => Err(AdminError::MemberExists(id)),
+        Message::MemberUnknown(id) => Err(AdminError::MemberUnknown(id)),
+        Message::InvalidAddress(why) => Err(AdminError::InvalidAddress(why)),
+        Message::LearnerLags(lags) => {
             Err(AdminError::LearnerLags { id: lags.id, behind: lags.behind, limit: lags.limit, silent: lags.silent })
         }
-        Some(Message::QuorumAtRisk(risk)) => Err(AdminError::QuorumAtRisk {
-            id: risk.id,
-            reachable: risk.reachable,
-            needed: risk.needed,
-            silent: risk.silent,
-        }),
-        Some(Message::LastVoter(id)) => Err(AdminError::LastVoter(id)),
-        Some(Message::NotAVoter(id)) => Err(AdminError::NotAVoter(id)),
-        Some(Message::Busy(_)) => Err(AdminError::Busy),
-        Some(Message::Unknown(why)) => Err(AdminError::Unknown(why)),
-        Some(Message::Stopped(_)) => Err(AdminError::Stopped),
-        None => Err(AdminError::Unknown("the answer comes from a newer version".to_owned())),
+        Message::QuorumAtRisk(pb::QuorumAtRisk { id, reachable, needed, silent }) => {
+            Err(AdminError::QuorumAtRisk { id, reachable, needed, silent })
+        }
+        Message::LastVoter(id) => Err(AdminError::LastVoter(id)),
+        Message::NotAVoter(id) => Err(AdminError::NotAVoter(id)),
+        Message::Busy(_) => Err(AdminError::Busy),
+        Message::Unknown(why) => Err(AdminError::Unknown(why)),
+        Message::Stopped(_) => Err(AdminError::Stopped),
     }
 }
 

@@ -328,7 +328,7 @@ impl pb::peer_server::Peer for PeerService {
         if self.stopping.is_stopping() {
             return Err(Status::unavailable("this member is stopping"));
         }
-        let (stage, start) = (self.participation.stage().to_message(), self.participation.start());
+        let (stage, start) = (self.participation.stage(), self.participation.start());
         let status = Some(self.forwards.status().await);
         let (disk, backup) = (self.admission.disks.own_id(), self.participation.backup());
         Ok(Response::new(pb::StatusResponse {

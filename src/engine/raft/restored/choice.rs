@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use ringfence_proto::{peer::Standing, storage::Origin};
 
-use crate::participation::Stage;
+use crate::participation::{Stage, stage_of};
 
 /// A restored member's next step.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub enum Next {
 }
 
 fn stage(standing: &Standing) -> Stage {
-    Stage::of_message(standing.stage)
+    stage_of(standing.stage)
 }
 
 fn founding(standing: &Standing) -> u64 {
@@ -76,11 +76,7 @@ mod tests {
     }
 
     fn standing(stage: Stage, backup: u64) -> Standing {
-        Standing {
-            stage: stage.to_message().into(),
-            origin: (backup != 0).then(|| origin(backup)),
-            ..Standing::default()
-        }
+        Standing { stage: stage.into(), origin: (backup != 0).then(|| origin(backup)), ..Standing::default() }
     }
 
     #[test]

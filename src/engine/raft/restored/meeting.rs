@@ -120,7 +120,7 @@ impl Meeting {
         };
         let voters = self.administrator.voters().len();
         let has_most = 2 * voters > 1 + self.others().len();
-        Standing { stage: stage.to_message().into(), origin, voters: voters as u64, has_most }
+        Standing { stage: stage.into(), origin, voters: voters as u64, has_most }
     }
 
     /// Calls all other members, and returns those that don't answer.
