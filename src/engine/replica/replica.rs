@@ -27,7 +27,7 @@ use crate::Waits;
 /// must be quick and must not wait: no entry is applied meanwhile.
 pub trait Observer: Send + Sync {
     /// Called after the entry with this index was applied.
-    fn applied(&self, index: u64, outcome: &Outcome);
+    fn applied(&self, _index: u64, _outcome: &Outcome) {}
     /// Like `applied`, this is called for each applied entry. It also gets the entry's requests and
     /// the id of the leader that wrote the entry.
     fn decided(&self, _leader: u64, _index: u64, _entry: &Entry, _outcome: &Outcome) {}

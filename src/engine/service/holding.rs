@@ -3,81 +3,46 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-use ringfence_core::{
-    ClaimView, Entry, Outcome, SessionId, State, Token,
-    query::{Queue, Queues},
-};
+use ringfence_core::{Entry, Outcome, State};
 use ringfence_metrics::LOCK_HOLD;
 use ringfence_replica::{Observer, Replica};
 
 use crate::proposer::ConsensusSlot;
 
-/// The number of queues to read at a time after a snapshot is installed.
-const PAGE: usize = 1000;
-
-/// Tracks the current owners of all locks. Only the leader records the metric, but every member
-/// tracks owners, since any member may become the leader.
+/// Records the length of each hold that ends.
 pub struct Holding {
     consensus: ConsensusSlot,
-    /// When each claim was granted, by the leader's wall clock. Several claims share a token and
-    /// session only if one transaction made them, and those count as one hold.
-    owners: Mutex<HashMap<(Token, SessionId), u64>>,
 }
 
 impl Holding {
     /// Starts observing the replica, which must not have applied anything yet.
     pub fn follow(replica: &Arc<Replica>, consensus: ConsensusSlot) {
-        replica.observe(Arc::new(Self { consensus, owners: Mutex::default() }));
+        replica.observe(Arc::new(Self { consensus }));
     }
 }
 
 impl Observer for Holding {
-    fn applied(&self, _index: u64, _outcome: &Outcome) {}
-
     fn decided(&self, _leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
-        if outcome.granted.is_empty() && outcome.ended.is_empty() {
-            return;
-        }
-        let mut owners = self.owners.lock();
-        owners.extend(outcome.granted.iter().map(|claim| ((claim.token, claim.session), entry.wall_ms)));
-        let ended = outcome.ended.iter().filter_map(|claim| owners.remove(&(claim.token, claim.session)));
-        let held: Vec<u64> = ended.map(|granted_ms| entry.wall_ms.saturating_sub(granted_ms)).collect();
-        drop(owners);
+        // Several claims share a token and session only if one transaction made them, and those
+        // count as one hold if they end together.
+        let ended = outcome.ended.iter().zip(&outcome.tenures);
+        let held: HashMap<_, _> =
+            ended.filter_map(|(claim, tenure)| Some(((claim.token, claim.session), tenure.granted_wall_ms?))).collect();
         // Record only on the leader. That also skips the entries replayed at startup, which were
         // already measured before the restart.
         if !held.is_empty() && self.consensus.get().is_some_and(|node| node.leadership().is_me) {
-            held.into_iter().for_each(|ms| LOCK_HOLD.took(Duration::from_millis(ms)));
-        }
-    }
-
-    fn installed(&self, _index: u64, state: &State) {
-        *self.owners.lock() = owners_in(state);
-    }
-}
-
-fn owners_in(state: &State) -> HashMap<(Token, SessionId), u64> {
-    let entry = |claim: &ClaimView| ((claim.token, claim.session), claim.granted_wall_ms);
-    let (mut owners, mut after) = (HashMap::new(), Bytes::new());
-    while let Ok(queues) = state.read(&Queues { prefix: Bytes::new(), after: after.clone(), limit: PAGE }) {
-        let Some(last) = queues.last() else { break };
-        after = last.name.clone();
-        for queue in queues {
-            if queue.owners > 1 {
-                let all = state.read(&Queue { name: queue.name, limit: usize::MAX }).unwrap_or_default();
-                owners.extend(all.owners.iter().map(entry));
-            } else {
-                owners.extend([entry(&queue.owner)]);
+            for granted_ms in held.into_values() {
+                LOCK_HOLD.took(Duration::from_millis(entry.wall_ms.saturating_sub(granted_ms)));
             }
         }
     }
-    owners
+
+    fn installed(&self, _index: u64, _state: &State) {}
 }
 
 #[cfg(test)]
 mod tests {
-    use ringfence_core::{Claim, Command, Mode, OpenSession, Request};
+    use ringfence_core::{Claim, Command, Mode, OpenSession, Request, SessionId};
 
     use super::*;
     use crate::proposer::fake::{ME, fake_cluster};
@@ -86,9 +51,9 @@ mod tests {
         Command::Claim(Claim {
             name: name.into(),
             session: SessionId(session),
-            suffix: Bytes::new(),
+            suffix: Default::default(),
             mode,
-            value: Bytes::new(),
+            value: Default::default(),
             attempt: 1,
             call: 0,
             only_if_free: false,

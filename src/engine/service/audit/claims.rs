@@ -53,8 +53,6 @@ impl Claims {
 }
 
 impl Observer for Claims {
-    fn applied(&self, _index: u64, _outcome: &Outcome) {}
-
     fn decided(&self, leader: u64, index: u64, entry: &Entry, outcome: &Outcome) {
         let Some(replica) = self.replica.upgrade() else { return };
         let events = self.tracker.lock().events(&replica, entry, outcome);

@@ -52,8 +52,6 @@ struct Log {
 }
 
 impl Observer for Holds {
-    fn applied(&self, _index: u64, _outcome: &Outcome) {}
-
     fn decided(&self, _leader: u64, _index: u64, entry: &Entry, outcome: &Outcome) {
         let mut log = self.0.lock();
         log.since_wall_ms.get_or_insert(entry.wall_ms);
