@@ -5,7 +5,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::command::{SessionId, SessionKind, Span};
+use crate::command::{SessionId, SessionKind, Span, Token};
 use crate::keyspace::PackedVersion;
 use crate::queues::Queue;
 use crate::sessions::Session;
@@ -25,6 +25,8 @@ pub struct QueueRef<'a> {
 /// A claim in a queue.
 #[derive(Clone, Copy, Debug)]
 pub struct ClaimRef<'a> {
+    /// The claim's fencing token.
+    pub token: Token,
     /// The claim's key.
     pub key: &'a Bytes,
     /// The claim's session.
@@ -99,6 +101,7 @@ impl<'a> QueueRef<'a> {
     /// Iterates over the owners, then the waiters.
     pub fn claims(self) -> impl Iterator<Item = ClaimRef<'a>> {
         self.queue.iter().map(move |(token, claim)| ClaimRef {
+            token,
             key: &claim.key,
             session: claim.session,
             claimed_wall_ms: claim.claimed_wall_ms,
@@ -117,6 +120,11 @@ impl<'a> SessionRef<'a> {
     /// Returns the session's kind, which determines which callers may act for it.
     pub fn kind(self) -> SessionKind {
         self.session.kind
+    }
+
+    /// The user that opened the session; empty for the anonymous user.
+    pub fn principal(self) -> &'a str {
+        &self.session.principal
     }
 
     /// The connection that was last attached to the session; 0 if it isn't an attached session.

@@ -45,6 +45,16 @@ pub(crate) fn below(name: &[u8]) -> Interval {
 }
 
 impl Span {
+    /// Returns the first key and the exclusive end. The end is `None` if the span is unbounded.
+    pub fn edges(&self) -> (Bytes, Option<Bytes>) {
+        match self {
+            Self::Key(key) => (key.clone(), Some([&key[..], b"\0"].concat().into())),
+            Self::Between { start, end } => (start.clone(), Some(end.clone())),
+            Self::Prefix(prefix) => (prefix.clone(), Self::end_of_prefix(prefix)),
+            Self::From(start) => (start.clone(), None),
+        }
+    }
+
     /// Returns the smallest key that is greater than all keys with this prefix; `None` if there is
     /// no such key.
     pub fn end_of_prefix(prefix: &[u8]) -> Option<Bytes> {
@@ -68,17 +78,8 @@ impl Span {
 
 impl From<&Span> for Interval {
     fn from(span: &Span) -> Self {
-        match span {
-            Span::Key(key) => {
-                let mut end = Vec::with_capacity(key.len() + 1);
-                end.extend_from_slice(key);
-                end.push(0);
-                Self { start: key.clone(), end: Some(end.into()) }
-            }
-            Span::Between { start, end } => Self { start: start.clone(), end: Some(end.clone()) },
-            Span::Prefix(prefix) => Self::prefix(prefix),
-            Span::From(start) => Self { start: start.clone(), end: None },
-        }
+        let (start, end) = span.edges();
+        Self { start, end }
     }
 }
 

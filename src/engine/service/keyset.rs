@@ -12,7 +12,8 @@ pub struct KeySet(Vec<Interval>);
 
 impl KeySet {
     pub(crate) fn of<'a>(spans: impl IntoIterator<Item = &'a Span>) -> Self {
-        let mut intervals: Vec<_> = spans.into_iter().map(interval).filter(|(start, end)| before(start, end)).collect();
+        let mut intervals: Vec<_> =
+            spans.into_iter().map(Span::edges).filter(|(start, end)| before(start, end)).collect();
         intervals.sort();
         let mut merged: Vec<Interval> = Vec::new();
         for (start, end) in intervals {
@@ -46,7 +47,7 @@ impl KeySet {
 
     /// The parts of the set that lie within a span, in order.
     pub(crate) fn within(&self, wanted: &Span) -> impl Iterator<Item = Span> + use<'_> {
-        let (from, to) = interval(wanted);
+        let (from, to) = wanted.edges();
         let cut = move |(start, end): &Interval| (start.max(&from).clone(), end.iter().chain(&to).min().cloned());
         self.0.iter().map(cut).filter(|(start, end)| before(start, end)).map(span)
     }
@@ -59,15 +60,6 @@ impl KeySet {
 
 fn before(key: &[u8], end: &Option<Bytes>) -> bool {
     end.as_ref().is_none_or(|end| *key < end[..])
-}
-
-pub(crate) fn interval(span: &Span) -> Interval {
-    match span {
-        Span::Key(key) => (key.clone(), Some([&key[..], b"\0"].concat().into())),
-        Span::Between { start, end } => (start.clone(), Some(end.clone())),
-        Span::Prefix(prefix) => (prefix.clone(), Span::end_of_prefix(prefix)),
-        Span::From(start) => (start.clone(), None),
-    }
 }
 
 fn span((start, end): Interval) -> Span {
@@ -94,7 +86,7 @@ mod tests {
         assert!(!["", "app", "app0", "b/", "q"].iter().any(|key| set.contains(key.as_bytes())));
         assert_eq!(set.within(&prefix("a")).collect::<Vec<_>>(), [prefix("app/")]);
         assert_eq!(set.within(&prefix("app/x")).collect::<Vec<_>>(), [prefix("app/x")]);
-        assert!(set.covers(&interval(&prefix("app/x"))) && !set.covers(&interval(&prefix("b"))));
+        assert!(set.covers(&prefix("app/x").edges()) && !set.covers(&prefix("b").edges()));
         assert!(!set.is_everything() && KeySet::of(&[prefix("")]).is_everything());
     }
 }

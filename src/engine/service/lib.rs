@@ -78,7 +78,6 @@ mod session_pool;
 #[cfg(not(madsim))]
 mod slow;
 pub mod spilling;
-mod stale_backup;
 pub mod state_bound;
 pub mod streams;
 pub mod trace;

@@ -217,6 +217,21 @@ impl Service {
         #[cfg(madsim)]
         let fresh = if ringfence_probes::plant!(BackupOfTheStale) { async { Ok(()) }.boxed() } else { fresh };
         fresh.await?;
+        self.state_for_admin().await
+    }
+
+    /// Returns the locally applied state, which may lack acknowledged writes. A member that doesn't
+    /// take part in the cluster refuses, so that a member with an empty disk never produces an
+    /// empty backup.
+    ///
+    /// # Errors
+    /// As [`Service::whole_state`].
+    pub async fn applied_state(&self) -> Result<(State, Header)> {
+        self.fresh(Freshness::AtLeast(0)).await?;
+        self.state_for_admin().await
+    }
+
+    async fn state_for_admin(&self) -> Result<(State, Header)> {
         self.administer().await?;
         let (_, state) = self.member().replica.state();
         let header = self.header_at(state.read(&Stats)?.revision);

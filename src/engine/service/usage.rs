@@ -22,8 +22,7 @@ use ringfence_core::{
     Change, Command, Entry, Event, EventKind, KeyVersion, Op, Outcome, Put, Refusal, Request, Revision, Span, State,
     Txn,
     access::{Access, Rule},
-    limits::RANGE_BYTES_MAX,
-    query::{Page, Range, Select, Stats},
+    query::Stats,
     tree::{NodeChange, ROOT_KEY, Tree},
 };
 use ringfence_replica::{Observer, Replica, Stopping, blocking};
@@ -53,11 +52,11 @@ pub struct Amount {
 }
 
 impl Amount {
-    fn of(version: &KeyVersion) -> Self {
+    fn of(version: &KeyVersion<impl AsRef<[u8]>>) -> Self {
         if version.claim {
             Self::default()
         } else {
-            Self { keys: 1, bytes: (version.key.len() + version.value.len()) as i64 }
+            Self { keys: 1, bytes: (version.key.as_ref().len() + version.value.as_ref().len()) as i64 }
         }
     }
 
@@ -158,16 +157,7 @@ impl Sections {
     fn of(state: &State, edges: BTreeSet<Bytes>, rules: u64) -> Self {
         let amounts = edges.into_iter().map(|edge| (edge, Amount::default())).collect();
         let mut sections = Self { revision: 0, rules, amounts, shares: HashMap::new(), floors: HashMap::new() };
-        let mut from = Bytes::new();
-        loop {
-            let range = Range::new(Select::Span(Span::From(from)));
-            let Ok(page) = state.read(&Page { range, bytes_max: RANGE_BYTES_MAX }) else { break };
-            page.keys.iter().for_each(|version| sections.add(&version.key, Amount::of(version)));
-            match page.keys.last().filter(|_| page.more) {
-                Some(last) => from = [&last.key[..], b"\0"].concat().into(),
-                None => break,
-            }
-        }
+        state.keys_in(&everything()).for_each(|version| sections.add(version.key, Amount::of(&version)));
         for (key, acl) in state.node_acls() {
             sections.add(key, Amount { keys: 0, bytes: acl.bytes() as i64 });
         }
@@ -242,13 +232,8 @@ impl Sections {
 fn edges<'a>(rules: impl Iterator<Item = &'a Rule>) -> BTreeSet<Bytes> {
     let mut edges = BTreeSet::from([Bytes::new()]);
     for rule in rules.filter(|rule| rule.rights.write) {
-        let (start, end) = match &rule.span {
-            Span::Key(key) => (key, Some([&key[..], b"\0"].concat().into())),
-            Span::Between { start, end } => (start, Some(end.clone())),
-            Span::Prefix(prefix) => (prefix, Span::end_of_prefix(prefix)),
-            Span::From(start) => (start, None),
-        };
-        edges.insert(start.clone());
+        let (start, end) = rule.span.edges();
+        edges.insert(start);
         edges.extend(end);
     }
     edges
@@ -354,7 +339,10 @@ impl Usage {
 #[cfg(test)]
 mod tests {
     use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
-    use ringfence_core::{Caller, Delete};
+    use ringfence_core::{
+        Caller, Delete,
+        query::{Range, Select},
+    };
 
     use super::*;
     use crate::{

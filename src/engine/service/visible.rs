@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_core::{
     KeyVersion, SessionId, Span, State,
-    access::{Access, ActsFor, GrantsOf, Rights, SessionOwner},
+    access::{Access, ActsFor, GrantsOf, Rights},
     inspect::{ClaimRef, QueueRef, SessionRef},
     query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
 };
@@ -223,10 +223,9 @@ impl Visible {
 
     fn shows(&self, session: SessionRef<'_>) -> bool {
         let Permissions { read, user, .. } = &self.may;
-        let is_own = || self.state.read(&SessionOwner(session.id)).is_ok_and(|owner| *owner.principal == **user);
         read.is_everything()
             || (session.keys().next().is_some() && session.keys().all(|key| read.contains(key)))
-            || (!user.is_empty() && is_own())
+            || (!user.is_empty() && session.principal() == user.as_str())
     }
 
     /// Visits a session's claims and keys.

@@ -14,15 +14,12 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfence_core::{
-    Command, Entry, Grant, OpReply, Outcome, Reply, Revision, SessionId, State, Token, TxnReply,
-    query::{ClaimByKey, Queue, Queues, Sessions, Stats},
+    Command, Entry, Grant, OpReply, Outcome, Reply, Revision, SessionId, Span, State, Token, TxnReply,
+    query::{ClaimByKey, Stats},
 };
 use ringfence_replica::{Observer, Replica};
 
 use super::{Event, Trail};
-
-/// The number of queues or sessions to read at a time after a snapshot is installed.
-const PAGE: usize = 1000;
 
 /// Tracks all claims, and records audit events for the entries that this member appended as leader.
 pub struct Claims {
@@ -69,24 +66,11 @@ impl Observer for Claims {
 impl Tracker {
     fn of(state: &State) -> Self {
         let revision = state.read(&Stats).unwrap_or_default().revision;
-        let mut tracker = Self { revision, ..Self::default() };
-        let mut after = Bytes::new();
-        while let Ok(queues) = state.read(&Queues { prefix: Bytes::new(), after: after.clone(), limit: PAGE }) {
-            for queue in queues.iter().filter(|queue| queue.waiting > 0) {
-                let all = state.read(&Queue { name: queue.name.clone(), limit: usize::MAX }).unwrap_or_default();
-                tracker.waiting.extend(all.waiters.into_iter().map(|claim| (claim.token, claim.key)));
-            }
-            let Some(last) = queues.last() else { break };
-            after = last.name.clone();
-        }
-        let mut after = 0;
-        while let Ok(sessions) = state.read(&Sessions { after, limit: PAGE }) {
-            let Some(last) = sessions.last() else { break };
-            after = last.id.0;
-            let with_user = sessions.into_iter().filter(|session| !session.principal.is_empty());
-            tracker.principals.extend(with_user.map(|session| (session.id, session.principal)));
-        }
-        tracker
+        let waiters = state.queues_in(&Span::From(Bytes::new())).flat_map(|queue| queue.claims().skip(queue.owning()));
+        let waiting = waiters.map(|claim| (claim.token, claim.key.clone())).collect();
+        let with_user = state.session_refs().filter(|session| !session.principal().is_empty());
+        let principals = with_user.map(|session| (session.id, session.principal().to_owned())).collect();
+        Self { revision, waiting, principals }
     }
 
     /// Returns an entry's audit events, sorted by their claims' tokens.

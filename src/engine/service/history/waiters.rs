@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ringfence_core::{Span, State, access::Access};
 
 use super::elections::ElectionNames;
-use crate::keyset::{Interval, KeySet, interval};
+use crate::keyset::{Interval, KeySet};
 
 /// Maximum number of non-empty sections in a sample. If more sections have waiters, the sample
 /// keeps only the overall total.
@@ -29,7 +29,7 @@ impl Waiters {
     /// Counts the waiters in all queues. Call it on a blocking thread.
     pub(super) fn count(state: &State, elections: &ElectionNames) -> Self {
         let access = state.read(&Access).unwrap_or_default();
-        let rules = access.roles.iter().flat_map(|role| &role.rules).map(|rule| interval(&rule.span));
+        let rules = access.roles.iter().flat_map(|role| &role.rules).map(|rule| rule.span.edges());
         let edges: BTreeSet<Bytes> = rules.flat_map(|(start, end)| end.into_iter().chain([start])).collect();
         let mut sections: Vec<(Interval, u64)> = Vec::new();
         let queues = state.queues_in(&Span::From(Bytes::new()));

@@ -167,12 +167,7 @@ impl Pages {
 
 /// The part of a span that follows `last` in the list's order.
 fn beyond(span: &Span, last: &Bytes, descending: bool) -> Span {
-    let (start, end) = match span {
-        Span::Key(key) => (key.clone(), Some(key.clone())),
-        Span::Prefix(prefix) => (prefix.clone(), Span::end_of_prefix(prefix)),
-        Span::From(start) => (start.clone(), None),
-        Span::Between { start, end } => (start.clone(), Some(end.clone())),
-    };
+    let (start, end) = span.edges();
     if descending {
         return Span::Between { start, end: last.clone() };
     }
