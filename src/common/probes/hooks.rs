@@ -160,7 +160,7 @@ pub fn listen(world: Option<Rc<dyn World>>) {
     WORLD.set(world);
 }
 
-fn ask<T: Default>(question: impl FnOnce(&dyn World) -> T) -> T {
+pub(crate) fn ask<T: Default>(question: impl FnOnce(&dyn World) -> T) -> T {
     // Clone the handle to end the borrow, so that the callback may replace the world.
     let world = WORLD.with_borrow(Clone::clone);
     world.map(|world| question(&*world)).unwrap_or_default()
@@ -171,39 +171,10 @@ pub fn happened(happening: Happening) {
     ask(|world| world.happened(happening));
 }
 
-/// See [`World::apply_time`].
-#[must_use]
-pub fn apply_time() -> Duration {
-    ask(|world| world.apply_time())
-}
-
-/// See [`World::send_time`].
-#[must_use]
-pub fn send_time(to: u64, bytes: usize) -> Duration {
-    ask(|world| world.send_time(to, bytes))
-}
-
-/// See [`World::applies`].
-pub fn applies() {
-    ask(|world| world.applies());
-}
-
-/// See [`World::confirm_time`].
-#[must_use]
-pub fn confirm_time() -> Duration {
-    ask(|world| world.confirm_time())
-}
-
 /// See [`World::part_bytes`].
 #[must_use]
 pub fn part_bytes() -> Option<usize> {
     ask(|world| world.part_bytes())
-}
-
-/// See [`World::part_gap`].
-#[must_use]
-pub fn part_gap() -> Duration {
-    ask(|world| world.part_gap())
 }
 
 /// See [`World::state_bytes_max`].
@@ -223,23 +194,10 @@ pub fn fate(message: Message) -> Fate {
     ask(|world| world.fate(message))
 }
 
-/// See [`World::transit`].
-#[cfg(madsim)]
-#[must_use]
-pub fn transit(from: NodeId, to: NodeId) -> Transit {
-    ask(|world| world.transit(from, to))
-}
-
 /// See [`World::links`].
 #[must_use]
 pub fn links() -> bool {
     ask(|world| world.links())
-}
-
-/// See [`World::drift_ppm`]; 0 without a world.
-#[must_use]
-pub fn drift_ppm() -> i64 {
-    ask(|world| world.drift_ppm())
 }
 
 /// See [`World::local_ns`]; 0 without a world.
@@ -252,7 +210,7 @@ pub fn local_ns() -> u64 {
 #[must_use]
 pub fn drifted(time: Duration) -> Duration {
     let nanoseconds = i128::try_from(time.as_nanos()).unwrap_or(i128::MAX);
-    let more = nanoseconds.saturating_mul(i128::from(drift_ppm())) / 1_000_000;
+    let more = nanoseconds.saturating_mul(i128::from(ask(|world| world.drift_ppm()))) / 1_000_000;
     Duration::from_nanos(u64::try_from(nanoseconds.saturating_add(more)).unwrap_or(0))
 }
 

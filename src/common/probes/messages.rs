@@ -1,10 +1,10 @@
 //! Applies simulated network faults to messages.
 
-use std::future::Future;
+use std::{future::Future, time::Duration};
 
 use madsim::{task::spawn, time::sleep};
 
-use crate::hooks::{Fate, Happening, Message, applies, apply_time, confirm_time, fate, happened, part_gap, send_time};
+use crate::hooks::{Fate, Happening, Message, ask, fate, happened};
 
 /// Sends a message (see [`Message`]) through `call`, and returns the result that the sender sees. A
 /// delayed message is still delivered if the sender stops waiting or crashes. The sender gets
@@ -47,7 +47,7 @@ where
 /// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or forever if
 /// the message hangs. Returns false if the stream breaks at this message.
 pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
-    let time = send_time(to, bytes);
+    let time = ask(|world| world.send_time(to, bytes));
     // madsim rounds shorter sleeps up.
     if time.as_millis() > 0 {
         sleep(time).await;
@@ -65,28 +65,19 @@ pub async fn pass_in_order(kind: &'static str, to: u64, bytes: usize) -> bool {
 
 /// Sleeps for the current server's simulated delay in applying committed entries.
 pub async fn wait_to_apply() {
-    let time = apply_time();
-    if !time.is_zero() {
-        sleep(time).await;
-    }
-    applies();
+    pause(ask(|world| world.apply_time())).await;
+    ask(|world| world.applies());
 }
 
 /// Waits for as long as the confirmation of a read takes to reach the current node.
 pub async fn wait_for_confirmation() {
-    let time = confirm_time();
-    if !time.is_zero() {
-        sleep(time).await;
-    }
+    pause(ask(|world| world.confirm_time())).await;
 }
 
 /// Pauses between two parts of a large revision, as flow control would on a real connection.
 pub async fn wait_between_parts() {
     happened(Happening::PartSent);
-    let gap = part_gap();
-    if !gap.is_zero() {
-        sleep(gap).await;
-    }
+    pause(ask(|world| world.part_gap())).await;
 }
 
 /// Returns true if a message to this address arrives, and its answer comes back.
@@ -101,4 +92,11 @@ pub fn reaches(kind: &'static str, address: &str) -> bool {
 pub fn server_at(address: &str) -> u64 {
     let host = address.rsplit('/').next().and_then(|host| host.split(':').next());
     host.and_then(|host| host.strip_prefix("10.0.0.")).and_then(|id| id.parse().ok()).unwrap_or_default()
+}
+
+/// Sleeps, but sets no timer for a time of zero.
+async fn pause(time: Duration) {
+    if !time.is_zero() {
+        sleep(time).await;
+    }
 }

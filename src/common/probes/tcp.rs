@@ -28,7 +28,7 @@ use tokio::{
     sync::mpsc,
 };
 
-use crate::hooks::{Transit, transit};
+use crate::hooks::{Transit, ask};
 
 /// Maximum bytes in flight or unread in one direction. It is small, so that a slow reader soon
 /// blocks the writer.
@@ -100,7 +100,7 @@ impl TcpStream {
         let (here, there) = (node(), port(address)?.node);
         let mut again = RETRANSMIT_MIN;
         loop {
-            match (transit(here, there), transit(there, here)) {
+            match ask(|world| (world.transit(here, there), world.transit(there, here))) {
                 (Transit::Arrives(question), Transit::Arrives(answer)) => {
                     sleep(question + answer).await;
                     break;
@@ -153,7 +153,7 @@ impl TcpStream {
                 return Poll::Ready(state);
             }
             if let (Some(again), true) = (&mut first.again, first.due <= now) {
-                match transit(pipe.from, pipe.to) {
+                match ask(|world| world.transit(pipe.from, pipe.to)) {
                     Transit::Arrives(late) => (first.due, first.again) = (now + late, None),
                     _ => {
                         first.due = now + *again;
@@ -180,7 +180,7 @@ impl TcpStream {
     fn send(&self, mut bytes: Bytes) {
         let now = Instant::now();
         let mut state = self.outgoing.state.lock();
-        match transit(self.outgoing.from, self.outgoing.to) {
+        match ask(|world| world.transit(self.outgoing.from, self.outgoing.to)) {
             Transit::Arrives(late) => state.put(Some(bytes), now + late, None),
             Transit::Stalls => state.put(Some(bytes), now + RETRANSMIT_MIN, Some(RETRANSMIT_MIN * 2)),
             Transit::Breaks { late, permille } => {
