@@ -2,7 +2,7 @@ use std::io;
 
 use prost::Message;
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn,
+    Claim, Command, Entry, Op, OpenSession, Put, PutEnd, Request, SessionId, State, Txn,
     levels::LEVEL_NEWEST,
     query::Stats,
     tree::{Acl, Action, Lifetime, Tree, TreeOp},
@@ -21,11 +21,7 @@ const GOLDEN: &[u8] = include_bytes!("../../../tests/data/golden/format-1.backup
 fn state() -> State {
     let mut state = State::default();
     let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 10_000, "test"));
-    let claim = |id| {
-        let (name, suffix, value) = ("lock".into(), "".into(), "".into());
-        let (session, mode) = (SessionId(id), Mode::Exclusive);
-        Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, call: 0, only_if_free: false })
-    };
+    let claim = |id| Command::Claim(Claim::new("lock", SessionId(id)));
     let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("k", "v"))], ..Txn::default() });
     let requests = [open(5), open(6), put, claim(5), claim(6)].map(Request::from).to_vec();
     let outcome = state.apply(&Entry { clock_ms: 1, wall_ms: 2, requests });

@@ -109,17 +109,7 @@ fn leaving() -> Vec<Command> {
         Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
     };
     let claim = |session, suffix: &str| {
-        let (name, suffix, value) = (bytes("lock"), bytes(suffix), bytes("value"));
-        Command::Claim(Claim {
-            name,
-            session,
-            suffix,
-            mode: Mode::Exclusive,
-            value,
-            attempt: 1,
-            call: 0,
-            only_if_free: false,
-        })
+        Command::Claim(Claim { suffix: bytes(suffix), value: bytes("value"), ..Claim::new("lock", session) })
     };
     let reading = Op::Range(Range { revision: 0, ..range(Select::Children(bytes("k"))) });
     let deleting = Op::Delete(Delete { prev: true, ..Delete::new(Span::Key(bytes("bound"))) });

@@ -248,6 +248,14 @@ pub struct Claim {
     pub only_if_free: bool,
 }
 
+impl Claim {
+    /// The first attempt at an exclusive claim that waits, without a suffix, a value or a call.
+    pub fn new(name: impl Into<Bytes>, session: SessionId) -> Self {
+        let (name, suffix, value) = (name.into(), Bytes::new(), Bytes::new());
+        Self { name, session, suffix, mode: Mode::Exclusive, value, attempt: 1, call: 0, only_if_free: false }
+    }
+}
+
 /// How claims share a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {

@@ -223,16 +223,8 @@ impl Restoring {
     fn claim(&mut self, claim: &Claim) -> Result<(), String> {
         let Claim { name, session, suffix, token, mode, attempt, claimed_wall_ms, granted_wall_ms, key } = claim;
         let wrong = |what: &str| Err(format!("claim {token} of {}: {what}", readable(name)));
-        let joined = Command::Claim(crate::command::Claim {
-            name: name.clone(),
-            session: *session,
-            suffix: suffix.clone(),
-            mode: *mode,
-            value: bytes::Bytes::new(),
-            attempt: *attempt,
-            call: 0,
-            only_if_free: false,
-        });
+        let plain = crate::command::Claim::new(name.clone(), *session);
+        let joined = Command::Claim(crate::command::Claim { suffix: suffix.clone(), mode: *mode, ..plain });
         joined.check(self.state.level).map_err(|refusal| format!("claim {token}: {refusal}"))?;
         self.put_versions()?;
         let key = if key.is_empty() { claim_key(name, *session, suffix) } else { key.clone() };

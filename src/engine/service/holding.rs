@@ -42,23 +42,10 @@ impl Observer for Holding {
 
 #[cfg(test)]
 mod tests {
-    use ringfence_core::{Claim, Command, Mode, OpenSession, Request, SessionId};
+    use ringfence_core::{Claim, Command, OpenSession, Request, SessionId};
 
     use super::*;
     use crate::proposer::fake::{ME, fake_cluster};
-
-    fn claim(name: &'static str, session: u64, mode: Mode) -> Command {
-        Command::Claim(Claim {
-            name: name.into(),
-            session: SessionId(session),
-            suffix: Default::default(),
-            mode,
-            value: Default::default(),
-            attempt: 1,
-            call: 0,
-            only_if_free: false,
-        })
-    }
 
     fn entry(wall_ms: u64, commands: Vec<Command>) -> Entry {
         Entry { requests: commands.into_iter().map(Request::from).collect(), wall_ms, ..Entry::default() }
@@ -71,7 +58,8 @@ mod tests {
         consensus.set(leads.fake.clone());
         Holding::follow(&replica, consensus.clone());
         let open = |id| Command::OpenSession(OpenSession::new(SessionId(id), 60_000, "a program"));
-        let commands = vec![open(1), open(2), claim("l", 1, Mode::Exclusive), claim("l", 2, Mode::Exclusive)];
+        let claim = |id| Command::Claim(Claim::new("l", SessionId(id)));
+        let commands = vec![open(1), open(2), claim(1), claim(2)];
         replica.apply(1, Some(&entry(1_000, commands)));
         let before = LOCK_HOLD.sum();
         replica.apply(2, Some(&entry(31_000, vec![Command::CloseSession { id: SessionId(1) }])));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use ringfence_consensus::{ForwardError, Leadership, ProposeError};
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, SessionId, Which,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, OpenSession, Refusal, Reply, SessionId, Which,
     levels::LEVEL_CALLS,
     query::{Queue, QueueAnswer},
 };
@@ -90,16 +90,7 @@ impl HeldLock {
 }
 
 fn claim(session: u64, attempt: u64) -> Claim {
-    Claim {
-        name: Bytes::from(NAME),
-        session: SessionId(session),
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: Bytes::new(),
-        attempt,
-        call: 0,
-        only_if_free: false,
-    }
+    Claim { attempt, ..Claim::new(NAME, SessionId(session)) }
 }
 
 /// Lets all runnable tasks run.

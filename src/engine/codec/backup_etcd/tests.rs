@@ -42,17 +42,7 @@ fn state() -> State {
     applied(&mut state, vec![Command::RaiseLevel { level: LEVEL_ETCD }]);
     let open = |id, kind| Command::OpenSession(OpenSession { kind, ..OpenSession::new(SessionId(id), 10_000, "test") });
     let claim = |id, mode| {
-        let (name, suffix, value) = ("lock".into(), "x".into(), "holder".into());
-        Command::Claim(Claim {
-            name,
-            session: SessionId(id),
-            suffix,
-            mode,
-            value,
-            attempt: 1,
-            call: 0,
-            only_if_free: false,
-        })
+        Command::Claim(Claim { suffix: "x".into(), mode, value: "holder".into(), ..Claim::new("lock", SessionId(id)) })
     };
     applied(&mut state, vec![open(5, SessionKind::Own), open(6, SessionKind::Lease), open(7, SessionKind::Own)]);
     applied(&mut state, [5, 6, 7].map(|id| claim(id, Mode::Shared)).to_vec());

@@ -5,7 +5,7 @@ use ringfence_core::backup::BadJump;
 use ringfence_core::query::{Changes, Owner, Queue, Range, Select, Session, Stats};
 use ringfence_core::snapshot::Record;
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, Refusal, Reply, Request, SessionId, Span, State, Txn,
+    Claim, Command, Entry, Op, OpenSession, Put, Refusal, Reply, Request, SessionId, Span, State, Txn,
 };
 
 const ONE: SessionId = SessionId(1);
@@ -24,17 +24,7 @@ fn open(id: SessionId) -> Command {
 }
 
 fn claim(name: &'static str, session: SessionId) -> Command {
-    let (name, suffix, value) = (Bytes::from(name), Bytes::new(), Bytes::new());
-    Command::Claim(Claim {
-        name,
-        session,
-        suffix,
-        mode: Mode::Exclusive,
-        value,
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    })
+    Command::Claim(Claim::new(name, session))
 }
 
 fn put(value: &'static str) -> Command {

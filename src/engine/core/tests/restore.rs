@@ -1,6 +1,5 @@
 //! Tests that invalid snapshots are refused, and that the hash is the same on every machine.
 
-use bytes::Bytes;
 use ringfence_core::query::{Changes, Stats};
 use ringfence_core::snapshot::{FORMAT, Record};
 use ringfence_core::{Claim, Command, Entry, Mode, Op, OpenSession, Put, Request, RequestId, SessionId, State, Txn};
@@ -10,17 +9,7 @@ fn state() -> State {
     let (one, two) = (SessionId(1), SessionId(2));
     let open = |id| Command::OpenSession(OpenSession::new(id, 5000, "app"));
     let claim = |session, mode| {
-        let (name, suffix) = (Bytes::from("lock"), Bytes::from("s"));
-        Command::Claim(Claim {
-            name,
-            session,
-            suffix,
-            mode,
-            value: "v".into(),
-            attempt: 3,
-            call: 0,
-            only_if_free: false,
-        })
+        Command::Claim(Claim { suffix: "s".into(), mode, value: "v".into(), attempt: 3, ..Claim::new("lock", session) })
     };
     let put = |key: &str, session| {
         let put = Put { session, prev: true, ..Put::new(key.to_owned(), "value") };

@@ -83,17 +83,8 @@ fn state() -> State {
         Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() })
     };
     let claim = |name: &str, id, mode| {
-        let (name, suffix, value) = (name.to_owned().into(), "suffix".into(), "value".into());
-        Command::Claim(Claim {
-            name,
-            session: SessionId(id),
-            suffix,
-            mode,
-            value,
-            attempt: 1,
-            call: 0,
-            only_if_free: false,
-        })
+        let plain = Claim::new(name.to_owned(), SessionId(id));
+        Command::Claim(Claim { suffix: "suffix".into(), mode, value: "value".into(), ..plain })
     };
     let mut requests: Vec<Request> = [
         open(5),

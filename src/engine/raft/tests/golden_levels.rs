@@ -34,19 +34,7 @@ fn state() -> State {
     let password = OpenSession { password: "hash".into(), connection: 3, ..open(attached, SessionKind::Attached) };
     let put = |put| Command::Txn(Txn { then: vec![Op::Put(put)], ..Txn::default() });
     let join = |key: &'static str, id| Put { session: Some(id), claim: PutClaim::Join, ..Put::new(key, "value") };
-    let claim = |id| {
-        let (name, suffix, value) = ("pool".into(), Bytes::new(), Bytes::new());
-        Command::Claim(Claim {
-            name,
-            session: id,
-            suffix,
-            mode: Mode::Semaphore(1),
-            value,
-            attempt: 1,
-            call: 0,
-            only_if_free: false,
-        })
-    };
+    let claim = |id| Command::Claim(Claim { mode: Mode::Semaphore(1), ..Claim::new("pool", id) });
     let mut requests: Vec<Request> = [
         Command::RaiseLevel { level: 2 },
         Command::OpenSession(open(own, SessionKind::Own)),
@@ -115,10 +103,8 @@ fn level_4() {
 #[test]
 fn level_5() {
     let (name, session, suffix) = (Bytes::from("/lock"), SessionId(5), Bytes::from("s"));
-    let claim = |call| {
-        let (name, suffix, mode, value) = (name.clone(), suffix.clone(), Mode::Exclusive, Bytes::new());
-        Command::Claim(Claim { name, session, suffix, mode, value, attempt: 3, call, only_if_free: false })
-    };
+    let claim =
+        |call| Command::Claim(Claim { suffix: suffix.clone(), attempt: 3, call, ..Claim::new(name.clone(), session) });
     let second =
         CallClaims { names: vec![name.clone()], session, suffix: suffix.clone(), call: Call { id: 2, attempt: 3 } };
     let commands = [

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Request, SessionId, Txn, Which,
+    Claim, Command, Entry, Op, OpenSession, Put, PutClaim, Request, SessionId, Txn, Which,
     access::{AccessChange, User},
 };
 use ringfence_replica::Replica;
@@ -22,16 +22,7 @@ fn open(id: u64, principal: &str) -> Command {
 }
 
 fn claim(id: u64) -> Command {
-    Command::Claim(Claim {
-        name: "l".into(),
-        session: SessionId(id),
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: "a value".into(),
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    })
+    Command::Claim(Claim { value: "a value".into(), ..Claim::new("l", SessionId(id)) })
 }
 
 fn entry(commands: Vec<Command>) -> Entry {

@@ -46,17 +46,7 @@ fn txn(then: Vec<Op>) -> Command {
 }
 
 fn claim(name: &'static str) -> Claim {
-    let (suffix, value) = (Bytes::new(), Bytes::new());
-    Claim {
-        name: name.into(),
-        session: LEASE,
-        suffix,
-        mode: Mode::Shared,
-        value,
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    }
+    Claim { mode: Mode::Shared, ..Claim::new(name, LEASE) }
 }
 
 fn is_foreign<T: std::fmt::Debug>(answer: Result<T, ServiceError>) {

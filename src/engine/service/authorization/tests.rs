@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use ringfence_core::{
-    Claim, Command, Compare, Delete, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Relation, RequestId,
-    SessionId, Span, Target, Txn,
+    Claim, Command, Compare, Delete, Entry, Op, OpenSession, Put, PutClaim, Refusal, Relation, RequestId, SessionId,
+    Span, Target, Txn,
     access::{AccessChange, Rights, Role, Rule, User},
     query::{Range, Select},
 };
@@ -193,16 +193,7 @@ async fn every_service_call_checks_permissions() {
     let stranger = service.for_principal(Principal::named("bob"));
     assert_eq!(stranger.renew(vec![id]).await, Err(foreign.clone()));
     assert_eq!(stranger.write(Command::CloseSession { id }, None).await, Err(foreign));
-    let claim = |name: &'static str| Claim {
-        name: name.into(),
-        session: id,
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: Bytes::new(),
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    };
+    let claim = |name: &'static str| Claim::new(name, id);
     forbidden(alice.claim(claim("b"), None).await.unwrap_err());
     assert!(alice.claim(claim("a/l"), None).await.unwrap().owner);
     root.write(Command::CloseSession { id }, None).await.unwrap();
@@ -222,16 +213,7 @@ async fn watches_and_waits_end_when_the_rules_forbid_them() {
     for id in [1, 2] {
         alice.write(open(id), None).await.unwrap();
     }
-    let claim = |session| Claim {
-        name: "a/l".into(),
-        session: SessionId(session),
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: Bytes::new(),
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    };
+    let claim = |session| Claim::new("a/l", SessionId(session));
     assert!(alice.claim(claim(1), None).await.unwrap().owner);
     let waiting = tokio::spawn({
         let alice = alice.clone();
@@ -323,14 +305,8 @@ async fn a_deletion_releases_only_claims_that_its_caller_may_release() {
     enforce(&cluster, vec![rule("", "w"), rule("a", "l")]);
     let [alice, root] = ["alice", "root"].map(|name| service.for_principal(Principal::named(name)));
     let session = root.open_session(10_000, String::new(), None).await.unwrap();
-    let claim = async |name: &'static str| {
-        let (suffix, value) = (Bytes::new(), Bytes::new());
-        let (mode, attempt, only_if_free) = (Mode::Exclusive, 1, true);
-        let claim = Claim { name: name.into(), session, suffix, mode, value, attempt, call: 0, only_if_free };
-        root.claim(claim, None).await.unwrap().key
-    };
     for (name, may) in [("a", true), ("b", false)] {
-        let key = claim(name).await;
+        let key = root.claim(Claim { only_if_free: true, ..Claim::new(name, session) }, None).await.unwrap().key;
         let delete = Delete { release_claims: true, ..Delete::new(Span::Key(key)) };
         let deleted = alice.write(Command::Txn(Txn { then: vec![Op::Delete(delete)], ..Txn::default() }), None).await;
         match deleted {

@@ -2,8 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use ringfence_core::{
-    Claim, Command, Entry, Grant, Mode, OpenSession, Outcome, Request, SessionId, Span, Tenure, Which,
-    levels::LEVEL_NEWEST,
+    Claim, Command, Entry, Grant, OpenSession, Outcome, Request, SessionId, Span, Tenure, Which, levels::LEVEL_NEWEST,
 };
 use ringfence_proto::{peer::Report, v1::MemberStatus};
 use ringfence_replica::{Observer, Replica};
@@ -24,18 +23,8 @@ fn apply(replica: &Replica, ms: u64, commands: impl IntoIterator<Item = Command>
 }
 
 fn open_and_claim(id: u64) -> [Command; 2] {
-    let (session, suffix, value) = (SessionId(id), Bytes::new(), Bytes::new());
-    let claim = Claim {
-        name: "l".into(),
-        session,
-        suffix,
-        mode: Mode::Exclusive,
-        value,
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    };
-    [Command::OpenSession(OpenSession::new(session, 1000, format!("job {id}"))), Command::Claim(claim)]
+    let claim = Claim::new("l", SessionId(id));
+    [Command::OpenSession(OpenSession::new(claim.session, 1000, format!("job {id}"))), Command::Claim(claim)]
 }
 
 #[test]

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use ringfence_consensus::ProposeError;
 use ringfence_core::{
-    ATTEMPT_DRAWN, Claim, ClaimView, Command, Entry, Mode, OpenSession, Refusal, SessionId, Token, Which,
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Entry, OpenSession, Refusal, SessionId, Token, Which,
     levels::LEVEL_CALLS, query::Queue,
 };
 use tokio::{
@@ -97,16 +96,7 @@ impl Queues {
 }
 
 fn set(names: &[&'static str], session: u64, attempt: u64) -> Vec<Claim> {
-    let claim = |name: &&'static str| Claim {
-        name: Bytes::from(*name),
-        session: SessionId(session),
-        suffix: Bytes::new(),
-        mode: Mode::Exclusive,
-        value: Bytes::new(),
-        attempt,
-        call: 0,
-        only_if_free: false,
-    };
+    let claim = |name: &&'static str| Claim { attempt, ..Claim::new(*name, SessionId(session)) };
     names.iter().map(claim).collect()
 }
 

@@ -8,8 +8,7 @@ use std::hint::black_box;
 
 use ringfence_core::query::{Range, Select};
 use ringfence_core::{
-    Claim, Command, Compare, Entry, Mode, Op, OpenSession, Put, Relation, Request, SessionId, Span, State, Target, Txn,
-    Which,
+    Claim, Command, Compare, Entry, Op, OpenSession, Put, Relation, Request, SessionId, Span, State, Target, Txn, Which,
 };
 
 /// The number of measured entries.
@@ -51,16 +50,7 @@ fn txn(then: Vec<Op>) -> Command {
 }
 
 fn claim(session: u64) -> Command {
-    Command::Claim(Claim {
-        name: "lock".into(),
-        session: session_id(session),
-        suffix: "".into(),
-        mode: Mode::Exclusive,
-        value: "".into(),
-        attempt: 1,
-        call: 0,
-        only_if_free: false,
-    })
+    Command::Claim(Claim::new("lock", session_id(session)))
 }
 
 /// Applies the entries. Only instructions inside this function are counted.
