@@ -23,6 +23,15 @@ use ringfence_core::{Change, Entry, Outcome, Request, Span, State};
 
 use crate::model::Model;
 
+/// The state that these entries lead to.
+fn replay(entries: &[Entry]) -> State {
+    let mut state = State::default();
+    for entry in entries {
+        state.apply(entry);
+    }
+    state
+}
+
 fn records(state: &State) -> Vec<Record> {
     state.records().map(Result::unwrap).collect()
 }
@@ -145,10 +154,7 @@ proptest! {
     /// A new cluster can start from any backup.
     #[test]
     fn a_backup_founds_a_cluster(entries in logs(1..40), later in logs(1..10), jump in 1..1_000_000_u64) {
-        let mut state = State::default();
-        for entry in &entries {
-            state.apply(entry);
-        }
+        let state = replay(&entries);
         let before = stats(&state).revision;
         let mut founded = state.restored_from_backup(jump).unwrap();
         prop_assert_eq!(founded.verify_invariants(), Ok(()));
@@ -163,10 +169,7 @@ proptest! {
     /// An entry with a refused request produces the same state as that entry without the request.
     #[test]
     fn a_refused_request_changes_nothing(entries in logs(1..25), command in level_2::command()) {
-        let mut state = State::default();
-        for entry in &entries {
-            state.apply(entry);
-        }
+        let mut state = replay(&entries);
         let stamp = entries.last().cloned().unwrap_or_default();
         let with = Entry { requests: vec![Request::from(command)], ..stamp };
         let without = Entry { requests: Vec::new(), ..with };
@@ -183,10 +186,7 @@ proptest! {
     #[test]
     fn applying_leaves_clones_alone(entries in logs(2..20)) {
         let (last, before) = entries.split_last().unwrap();
-        let mut state = State::default();
-        for entry in before {
-            state.apply(entry);
-        }
+        let mut state = replay(before);
         let clone = state.clone();
         let written = records(&clone);
         state.apply(last);
@@ -204,13 +204,7 @@ proptest! {
         from in any::<prop::sample::Index>(),
         kind in 0..4_u8,
     ) {
-        let build = |entries: &[Entry]| {
-            let mut state = State::default();
-            for entry in entries {
-                state.apply(entry);
-            }
-            records(&state)
-        };
+        let build = |entries: &[Entry]| records(&replay(entries));
         let (mut damaged, foreign) = (build(&entries), build(&others));
         let (at, from) = (at.index(damaged.len()), from.index(foreign.len()));
         match kind {

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use ringfence_core::query::{Owner, Queue, Queues, Range, Select};
 use ringfence_core::{
     ClaimView, Command, Entry, EventKind, KeyVersion, Mode, Op, OpenSession, Outcome, Put, PutClaim, Reply, Request,
-    SessionId, Span, State, Txn,
+    SessionId, State, Txn,
 };
 
-use crate::{all, changes, stats};
+use crate::{all, changes, stats, transactions::contains};
 
 type Map = BTreeMap<Bytes, KeyVersion>;
 
@@ -235,12 +235,6 @@ fn compatible_prefix(claims: &[ClaimView], set: Option<u32>) -> usize {
 }
 
 fn select(map: &Map, range: &Range) -> Vec<KeyVersion> {
-    let contains = |span: &Span, key: &Bytes| match span {
-        Span::Key(only) => key == only,
-        Span::Between { start, end } => start <= key && key < end,
-        Span::Prefix(prefix) => key.starts_with(prefix),
-        Span::From(start) => start <= key,
-    };
     match &range.select {
         Select::Span(span) => map.values().filter(|view| contains(span, &view.key)).cloned().collect(),
         Select::Children(path) => children(map, path),

@@ -16,8 +16,8 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use ringfence_core::query::{Stats, StatsAnswer};
 use ringfence_core::{
-    Claim, ClaimView, Command, Delete, Entry, KeyVersion, Mode, Op, OpReply, OpenSession, Outcome, Put, Refusal, Reply,
-    Request, RequestId, SessionId, Span, State, Txn,
+    Claim, Command, Delete, Entry, KeyVersion, Mode, Op, OpReply, OpenSession, Outcome, Put, Refusal, Reply, Request,
+    RequestId, SessionId, Span, State, Txn,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,14 +44,10 @@ fn txn(then: Vec<Op>) -> Command {
     Command::Txn(Txn { then, ..Txn::default() })
 }
 
-fn text(text: &'static str) -> Bytes {
-    Bytes::from_static(text.as_bytes())
-}
-
 /// Generates commands that the first release mostly refused. They have sizes and numbers near the
 /// limits, empty or adjacent spans, and names that begin or end with a slash.
 fn refused() -> impl Strategy<Value = Command> {
-    let keys = || prop::sample::select(&["a", "b", "c", "k/", "k/1"][..]).prop_map(text);
+    let keys = || prop::sample::select(&["a", "b", "c", "k/", "k/1"][..]).prop_map(Bytes::from);
     let large = prop::sample::select(&[1 << 19, 1 << 20, (1 << 20) + 1, 3 << 19][..]);
     let large = (keys(), large, any::<bool>())
         .prop_map(|(key, bytes, prev)| Op::Put(Put { prev, ..Put::new(key, vec![b'v'; bytes]) }));
@@ -59,9 +55,9 @@ fn refused() -> impl Strategy<Value = Command> {
     let span = || prop_oneof![span.clone(), keys().prop_map(Span::Prefix), keys().prop_map(Span::Key)];
     let several = vec((span(), any::<bool>()), 1..4);
     let many = (126..131_usize, any::<bool>()).prop_map(|(count, sequential)| {
-        txn((0..count).map(|at| put(at.to_string().into(), text("v"), None, sequential)).collect())
+        txn((0..count).map(|at| put(at.to_string().into(), "v".into(), None, sequential)).collect())
     });
-    let names = prop::sample::select(&["/lock", "lock/", "/", "", "lock", "l\u{7}"][..]).prop_map(text);
+    let names = prop::sample::select(&["/lock", "lock/", "/", "", "lock", "l\u{7}"][..]).prop_map(Bytes::from);
     let mode = prop_oneof![Just(Mode::Exclusive), (0..4_u32).prop_map(Mode::Semaphore), Just(Mode::Semaphore(1 << 21))];
     let session = || (0..4_u64).prop_map(SessionId);
     let ttl_ms = prop::sample::select(&[0, 499, 500, 1500, 86_400_000, 86_400_001, u64::MAX][..]);
@@ -74,7 +70,7 @@ fn refused() -> impl Strategy<Value = Command> {
             Command::Claim(Claim { name, session, suffix, mode, value, attempt: 1, call: 0, only_if_free })
         }),
         2 => (session(), ttl_ms).prop_map(|(id, ttl_ms)| open(id, ttl_ms)),
-        1 => (keys(), session()).prop_map(|(key, session)| txn(vec![put(key, text("v"), Some(session), false)])),
+        1 => (keys(), session()).prop_map(|(key, session)| txn(vec![put(key, "v".into(), Some(session), false)])),
         1 => session().prop_map(|id| Command::CloseSession { id }),
         1 => (0..30_u64).prop_map(|revision| Command::Compact { revision }),
     ]
@@ -103,12 +99,12 @@ fn refused_entries() -> impl Strategy<Value = Vec<Entry>> {
 /// keys to a session, and closes the session.
 fn many_keys() -> Vec<Entry> {
     let session = SessionId(1);
-    let hundred = |bound| (0..100).map(|_| put(text("k/"), text("v"), bound, true)).collect();
-    let all = Span::Prefix(text("k/"));
+    let hundred = |bound| (0..100).map(|_| put("k/".into(), "v".into(), bound, true)).collect();
+    let all = Span::Prefix("k/".into());
     let mut commands = vec![open(session, 1_000_000)];
     commands.extend((0..101).map(|_| txn(hundred(None))));
     commands.push(txn(vec![delete(all.clone(), false)]));
-    commands.push(txn(vec![delete(Span::Between { start: text("k/"), end: text("k/00000000000000005000") }, true)]));
+    commands.push(txn(vec![delete(Span::Between { start: "k/".into(), end: "k/00000000000000005000".into() }, true)]));
     commands.push(txn(vec![delete(all, false)]));
     commands.extend((0..101).map(|_| txn(hundred(Some(session)))));
     commands.push(Command::CloseSession { id: session });
@@ -163,10 +159,6 @@ fn key(out: &mut String, version: &KeyVersion) {
         .unwrap();
 }
 
-fn claim(out: &mut String, view: &ClaimView) {
-    write!(out, "{view:?};").unwrap();
-}
-
 fn reply(out: &mut String, reply: &Reply) {
     match reply {
         Reply::Txn(reply) => {
@@ -189,7 +181,7 @@ fn reply(out: &mut String, reply: &Reply) {
                 }
             }
         }
-        Reply::Claimed(view) | Reply::Released(view) => claim(out, view),
+        Reply::Claimed(view) | Reply::Released(view) => write!(out, "{view:?};").unwrap(),
         other => write!(out, "{other:?}").unwrap(),
     }
 }

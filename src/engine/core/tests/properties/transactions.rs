@@ -9,7 +9,7 @@ use ringfence_core::{
     Command, Compare, Entry, KeyVersion, Op, OpReply, Relation, Reply, Span, State, Target, Txn, TxnReply,
 };
 
-use crate::{all, level_2, stats};
+use crate::{all, level_2, replay, stats};
 
 type Map = BTreeMap<Bytes, KeyVersion>;
 
@@ -62,26 +62,17 @@ fn range(map: &Map, range: &Range, reply: &OpReply, level: u32) {
         .filter(|version| within(range.filter.mod_revision, version.mod_revision))
         .cloned()
         .collect();
-    expected.sort_by_key(|version| {
-        let (number, value) = match range.sort {
-            Sort::Key => (0, Bytes::new()),
-            Sort::Version => (version.version, Bytes::new()),
-            Sort::CreateRevision => (version.create_revision, Bytes::new()),
-            Sort::ModRevision => (version.mod_revision, Bytes::new()),
-            Sort::Value => (0, version.value.clone()),
-        };
-        (number, value, version.key.clone())
-    });
+    let target = |version: &KeyVersion| match range.sort {
+        Sort::Key => (0, version.key.clone()),
+        Sort::Version => (version.version, Bytes::new()),
+        Sort::CreateRevision => (version.create_revision, Bytes::new()),
+        Sort::ModRevision => (version.mod_revision, Bytes::new()),
+        Sort::Value => (0, version.value.clone()),
+    };
+    expected.sort_by_key(|version| (target(version), version.key.clone()));
     if range.descending && level <= 2 {
         expected.reverse();
     } else if range.descending {
-        let target = |version: &KeyVersion| match range.sort {
-            Sort::Key => (0, version.key.clone()),
-            Sort::Version => (version.version, Bytes::new()),
-            Sort::CreateRevision => (version.create_revision, Bytes::new()),
-            Sort::ModRevision => (version.mod_revision, Bytes::new()),
-            Sort::Value => (0, version.value.clone()),
-        };
         // The sort is stable, so equal entries stay in key order.
         expected.sort_by_key(|version| std::cmp::Reverse(target(version)));
     }
@@ -150,10 +141,7 @@ proptest! {
 
     #[test]
     fn transactions_match_the_map_model(entries in level_2::entries(1..20), txns in prop::collection::vec(level_2::txn(), 1..6)) {
-        let mut state = State::default();
-        for entry in &entries {
-            state.apply(entry);
-        }
+        let mut state = replay(&entries);
         for txn in txns {
             // First end the sessions whose deadlines have passed.
             state.apply(&Entry::default());

@@ -6,76 +6,25 @@ use bytes::Bytes;
 use ringfence_core::access::{Access, AccessChange, Allowed, Rights, Role, Rule, User};
 use ringfence_core::calls::{Call, CallClaims};
 use ringfence_core::query::{
-    Changes, ClaimByKey, Filter, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Select, Session, Sessions, Sort,
-    Stats,
+    Changes, ClaimByKey, EndOf, Filter, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Select, Session, Sessions,
+    Sort, Stats,
 };
 use ringfence_core::{
     Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
-    RequestId, SessionId, SessionKind, SetEnd, Target, Txn, Which,
+    RequestId, SessionId, SessionKind, SetEnd, State, Target, Txn, Which,
 };
 
-use crate::tree;
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
-
-/// The meaning of one script line.
-pub enum Input {
-    Requests(Vec<Request>),
-    Ask(Question),
-    Clock(u64),
-    Tick(u64),
-    Begin,
-    Apply,
-    ShowChanges,
-    Snapshot,
-}
-
-/// The queries that scripts can make.
-pub enum Question {
-    Range(Range),
-    History(KeyHistory),
-    Session(Session),
-    Sessions(Sessions),
-    Queue(Queue),
-    Queues(Queues),
-    Owner(Owner),
-    Claim(ClaimByKey),
-    Changes(Changes),
-    Stats(Stats),
-    Txn(ReadTxn),
-    Allowed(Allowed),
-    Access(Access),
-    Node(Bytes),
-    End(Bytes),
-}
-
-pub fn parse(line: &goldenscript::Command) -> Parsed<Input> {
-    let mut args = Words::from(line);
-    let id = args.take_key("request").map(request_id).transpose()?;
-    let by = args.take_key("by").map(caller).transpose()?;
-    let connection = key_number(&mut args, "over")?.unwrap_or(0);
-    let parsed = match line.name.as_str() {
-        "clock" => Input::Clock(number(&mut args)?),
-        "tick" => Input::Tick(number(&mut args)?),
-        "begin" => Input::Begin,
-        "apply" => Input::Apply,
-        "show-changes" => Input::ShowChanges,
-        "snapshot" => Input::Snapshot,
-        name => match question(name, &mut args)? {
-            Some(question) => Input::Ask(question),
-            None => Input::Requests(requests(
-                &Request { id, by, connection, ..command(name, &mut args)?.into() },
-                &mut args,
-            )?),
-        },
-    };
-    args.reject_rest()?;
-    Ok(parsed)
-}
+use crate::{output, tree};
 
 /// Repeats a request `count` times. Requests that open sessions get consecutive ids.
-fn requests(first: &Request, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
+pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
+    let id = args.take_key("request").map(request_id).transpose()?;
+    let by = args.take_key("by").map(caller).transpose()?;
+    let connection = key_number(args, "over")?.unwrap_or(0);
+    let first = Request { id, by, connection, command: command(name, args)? };
     let count = key_number(args, "count")?.unwrap_or(1);
-    let mut requests = vec![first.clone(); count as usize];
+    let mut requests = vec![first; count as usize];
     for (at, request) in requests.iter_mut().enumerate() {
         if let Command::OpenSession(session) = &mut request.command {
             session.id.0 += at as u64;
@@ -329,49 +278,61 @@ fn op(text: &str) -> Parsed<Op> {
         "put" => Op::Put(put(&mut args)?),
         "end" => end(&mut args)?,
         "delete" => delete(&mut args)?,
-        name => match question(name, &mut args)? {
-            Some(Question::Range(range)) => Op::Range(range),
-            _ => return Err(format!("{name} is no operation").into()),
-        },
+        "get" | "children" => Op::Range(range(name, &mut args)?),
+        _ => return Err(format!("{name} is no operation").into()),
     };
     args.reject_rest()?;
     Ok(op)
 }
 
-fn question(name: &str, args: &mut Words<'_>) -> Parsed<Option<Question>> {
-    let limit = key_number(args, "limit")?.map(|limit| limit as usize);
-    let limit_or_all = limit.unwrap_or(1000);
-    Ok(Some(match name {
-        "get" => Question::Range(range(args, limit, |text| Select::Span(span(text)))?),
-        "children" => Question::Range(range(args, limit, |text| Select::Children(bytes(text)))?),
-        "history" => Question::History(KeyHistory { key: bytes(word(args)?), limit: limit_or_all }),
-        "session" => Question::Session(Session(SessionId(number(args)?))),
-        "sessions" => {
-            Question::Sessions(Sessions { after: key_number(args, "after")?.unwrap_or(0), limit: limit_or_all })
+/// Runs a query, and prints its answer. Returns `None` if `name` isn't a query.
+pub fn ask(state: &State, name: &str, args: &mut Words<'_>) -> Parsed<Option<String>> {
+    let answer = match name {
+        "get" | "children" => {
+            let query = range(name, args)?;
+            state.read(&query).map(|answer| output::range(&query, &answer))
         }
-        "queue" => Question::Queue(Queue { name: bytes(word(args)?), limit: limit_or_all }),
-        "queues" => Question::Queues(Queues {
-            after: bytes(args.take_key("after").unwrap_or_default()),
-            prefix: bytes(args.next_pos().unwrap_or_default()),
-            limit: limit_or_all,
-        }),
-        "owner" => Question::Owner(Owner { name: bytes(word(args)?), token: number(args)? }),
-        "claim-by-key" => Question::Claim(ClaimByKey { key: bytes(word(args)?) }),
+        "history" => {
+            state.read(&KeyHistory { key: bytes(word(args)?), limit: limit(args)? }).map(|it| output::history(&it))
+        }
+        "session" => state.read(&Session(SessionId(number(args)?))).map(|it| output::sessions(&[it])),
+        "sessions" => {
+            let after = key_number(args, "after")?.unwrap_or(0);
+            state.read(&Sessions { after, limit: limit(args)? }).map(|it| output::sessions(&it))
+        }
+        "queue" => state.read(&Queue { name: bytes(word(args)?), limit: limit(args)? }).map(|it| output::queue(&it)),
+        "queues" => {
+            let after = bytes(args.take_key("after").unwrap_or_default());
+            let prefix = bytes(args.next_pos().unwrap_or_default());
+            state.read(&Queues { after, prefix, limit: limit(args)? }).map(|it| output::queues(&it))
+        }
+        "owner" => state.read(&Owner { name: bytes(word(args)?), token: number(args)? }).map(|it| output::owner(&it)),
+        "claim-by-key" => state.read(&ClaimByKey { key: bytes(word(args)?) }).map(|it| output::claim_by_key(&it)),
         "changes" => {
             let bytes_max = key_number(args, "bytes")?.unwrap_or(1 << 20) as usize;
-            Question::Changes(Changes { from: number(args)?, bytes_max, before: true })
+            state.read(&Changes { from: number(args)?, bytes_max, before: true }).map(|it| output::changes(&it))
         }
-        "read-txn" => Question::Txn(ReadTxn(txn(args)?)),
+        "read-txn" => {
+            let query = ReadTxn(txn(args)?);
+            state.read(&query).map(|reply| output::read_txn(&query, &reply))
+        }
         "may" => {
             let (principal, rights) = (word(args)?.to_owned(), rights(word(args)?));
-            Question::Allowed(Allowed { principal, rights, span: span(word(args)?) })
+            state.read(&Allowed { principal, rights, span: span(word(args)?) }).map(output::allowed)
         }
-        "access" => Question::Access(Access),
-        "node" => Question::Node(bytes(word(args)?)),
-        "end-of" => Question::End(bytes(word(args)?)),
-        "stats" => Question::Stats(Stats),
+        "access" => state.read(&Access).map(|it| output::access(&it)),
+        "node" => tree::node(state, &bytes(word(args)?)),
+        "end-of" => state
+            .read(&EndOf(bytes(word(args)?)))
+            .map(|end_ms| end_ms.map_or("no end".to_owned(), |ms| format!("ends at {ms}"))),
+        "stats" => state.read(&Stats).map(|it| output::stats(&it)),
         _ => return Ok(None),
-    }))
+    };
+    Ok(Some(answer.unwrap_or_else(|refusal| output::refused(&refusal))))
+}
+
+fn limit(args: &mut Words<'_>) -> Parsed<usize> {
+    Ok(key_number(args, "limit")?.unwrap_or(1000) as usize)
 }
 
 /// Parses `MIN..MAX`. Either bound may be omitted.
@@ -382,7 +343,7 @@ fn bounds(args: &mut Words<'_>, key: &str) -> Parsed<(u64, u64)> {
     Ok((number(min, 0)?, number(max, u64::MAX)?))
 }
 
-fn range(args: &mut Words<'_>, limit: Option<usize>, select: fn(&str) -> Select) -> Parsed<Range> {
+fn range(name: &str, args: &mut Words<'_>) -> Parsed<Range> {
     let revision = key_number(args, "revision")?.unwrap_or(0);
     let sort = match args.take_key("sort") {
         None => Sort::Key,
@@ -393,8 +354,8 @@ fn range(args: &mut Words<'_>, limit: Option<usize>, select: fn(&str) -> Select)
         Some(other) => return Err(format!("nothing is sorted by {other}").into()),
     };
     let filter = Filter { create_revision: bounds(args, "created")?, mod_revision: bounds(args, "changed")? };
-    let select = select(word(args)?);
+    let select = if name == "get" { Select::Span(span(word(args)?)) } else { Select::Children(bytes(word(args)?)) };
     let [keys_only, count_only, descending, whole] = flags(args, ["keys", "count", "descending", "whole"])?;
-    let limit = limit.unwrap_or(if whole { usize::MAX } else { 10_000 });
+    let limit = key_number(args, "limit")?.map_or(if whole { usize::MAX } else { 10_000 }, |limit| limit as usize);
     Ok(Range { select, limit, keys_only, count_only, revision, descending, sort, filter, whole })
 }

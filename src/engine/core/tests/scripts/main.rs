@@ -15,13 +15,9 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
 use goldenscript::Context;
-use ringfence_core::access::{Access, Allowed};
-use ringfence_core::query::{
-    Changes, ClaimByKey, EndOf, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Session, Sessions, Stats,
-};
 use ringfence_core::{Entry, Request, State};
 
-use crate::input::{Input, Question};
+use crate::words::{Words, number};
 
 /// The leader's wall clock runs this far ahead of the state's clock, so that a script's output
 /// shows which of the two clocks a time came from.
@@ -55,30 +51,6 @@ impl Runner {
         }
     }
 
-    fn ask(&self, question: &Question) -> String {
-        let state = &self.state;
-        let answer = match question {
-            Question::Range(query) => state.read::<Range>(query).map(|answer| output::range(query, &answer)),
-            Question::History(query) => state.read::<KeyHistory>(query).map(|answer| output::history(&answer)),
-            Question::Session(query) => state.read::<Session>(query).map(|answer| output::sessions(&[answer])),
-            Question::Sessions(query) => state.read::<Sessions>(query).map(|answer| output::sessions(&answer)),
-            Question::Queue(query) => state.read::<Queue>(query).map(|answer| output::queue(&answer)),
-            Question::Queues(query) => state.read::<Queues>(query).map(|answer| output::queues(&answer)),
-            Question::Owner(query) => state.read::<Owner>(query).map(|answer| output::owner(&answer)),
-            Question::Claim(query) => state.read::<ClaimByKey>(query).map(|answer| output::claim_by_key(&answer)),
-            Question::Changes(query) => state.read::<Changes>(query).map(|answer| output::changes(&answer)),
-            Question::Txn(query) => state.read::<ReadTxn>(query).map(|reply| output::read_txn(query, &reply)),
-            Question::Allowed(query) => state.read::<Allowed>(query).map(output::allowed),
-            Question::Access(query) => state.read::<Access>(query).map(|answer| output::access(&answer)),
-            Question::Node(path) => tree::node(state, path),
-            Question::End(key) => state
-                .read(&EndOf(key.clone()))
-                .map(|end_ms| end_ms.map_or("no end".to_owned(), |ms| format!("ends at {ms}"))),
-            Question::Stats(query) => state.read::<Stats>(query).map(|answer| output::stats(&answer)),
-        };
-        answer.unwrap_or_else(|refusal| output::refused(&refusal))
-    }
-
     /// Takes a snapshot, restores it, and continues with the restored state.
     fn snapshot(&mut self) -> Result<String, Box<dyn Error>> {
         let records = self.state.records().collect::<Result<Vec<_>, _>>()?;
@@ -95,31 +67,36 @@ impl goldenscript::Runner for Runner {
     type Command = goldenscript::Command;
 
     fn run(&mut self, command: &goldenscript::Command, _: &Context) -> Result<String, Box<dyn Error>> {
-        match input::parse(command)? {
-            Input::Requests(requests) => self.requests(requests),
-            Input::Ask(question) => Ok(self.ask(&question)),
-            Input::Clock(clock_ms) => {
-                self.clock_ms = clock_ms;
+        let mut args = Words::from(command);
+        let output = match command.name.as_str() {
+            "clock" => {
+                self.clock_ms = number(&mut args)?;
                 Ok(String::new())
             }
-            Input::Tick(clock_ms) => {
-                self.clock_ms = clock_ms;
+            "tick" => {
+                self.clock_ms = number(&mut args)?;
                 self.apply(Vec::new())
             }
-            Input::Begin => {
+            "begin" => {
                 self.gathered = Some(Vec::new());
                 Ok(String::new())
             }
-            Input::Apply => {
+            "apply" => {
                 let requests = self.gathered.take().ok_or("nothing was begun")?;
                 self.apply(requests)
             }
-            Input::ShowChanges => {
+            "show-changes" => {
                 self.show_changes = true;
                 Ok(String::new())
             }
-            Input::Snapshot => self.snapshot(),
-        }
+            "snapshot" => self.snapshot(),
+            name => match input::ask(&self.state, name, &mut args)? {
+                Some(answer) => Ok(answer),
+                None => self.requests(input::requests(name, &mut args)?),
+            },
+        }?;
+        args.reject_rest()?;
+        Ok(output)
     }
 }
 
