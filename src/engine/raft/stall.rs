@@ -286,16 +286,13 @@ impl Stall {
 mod tests {
     use super::*;
 
+    #[derive(Default)]
     struct Disk {
         stall: Stall,
         checks: Checks,
     }
 
     impl Disk {
-        fn new() -> Self {
-            Self { stall: Stall::default(), checks: Checks::default() }
-        }
-
         /// Runs this many checks and returns the changes.
         fn run_checks(&mut self, times: u32) -> Vec<Transition> {
             self.run_checks_at(times, LogPosition::default())
@@ -314,7 +311,7 @@ mod tests {
 
     #[test]
     fn an_unfinished_batch_becomes_a_stall_after_the_time_limit() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         disk.stall.begun();
         assert_eq!(disk.run_checks(CHECKS), []);
         assert!(!disk.stall.is_stalled());
@@ -325,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_stalled_leader_steps_aside_if_the_others_commit_without_it() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         disk.stall.begun();
         disk.run_checks_at(1, LogPosition { last: 7, applied: 6 });
         // New entries arrive, and the earlier ones are committed.
@@ -340,7 +337,7 @@ mod tests {
 
     #[test]
     fn a_leader_stays_while_all_disks_stall_and_steps_aside_once_the_others_recover() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         disk.stall.begun();
         let all = LogPosition { last: 7, applied: 6 };
         assert_eq!(disk.run_checks_at(CHECKS + 1, all), [Transition::Stalled]);
@@ -355,7 +352,7 @@ mod tests {
 
     #[test]
     fn many_batches_are_no_stall_however_busy_the_disk_is() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         for _ in 0..100 {
             disk.stall.begun();
             // Each check sees a different batch.
@@ -371,7 +368,7 @@ mod tests {
 
     #[test]
     fn the_stall_ends_with_its_batch_and_the_disk_is_steady_later() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         disk.stall.begun();
         disk.run_checks(CHECKS + 1);
         disk.stall.ended();
@@ -387,7 +384,7 @@ mod tests {
 
     #[test]
     fn slow_batches_delay_recovery_without_a_new_report() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         disk.stall.begun();
         disk.run_checks(CHECKS + 1);
         disk.stall.ended();
@@ -407,7 +404,7 @@ mod tests {
 
     #[tokio::test]
     async fn raft_is_held_up_while_it_waits_for_a_stalled_disk() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         let stall = disk.stall.clone();
         let mut held_up = pin!(stall.holds_raft_up());
         assert!(futures::poll!(held_up.as_mut()).is_pending());
@@ -426,7 +423,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_waiter_wakes_when_a_stall_begins_and_ends() {
-        let mut disk = Disk::new();
+        let mut disk = Disk::default();
         let stall = disk.stall.clone();
         for begins in [true, false] {
             let mut changed = pin!(stall.changed());

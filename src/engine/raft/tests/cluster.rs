@@ -8,7 +8,8 @@ use ringfence_consensus::{
 };
 
 use super::harness::{
-    Disks, PATIENCE, Plan, applied, leader, once_ready, propose, put, same_everywhere, stop_all, until, value,
+    Disks, PATIENCE, Plan, applied, leader, once_ready, propose, put, put_everywhere, same_everywhere, stop_all, until,
+    value,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -18,8 +19,7 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
     for n in 0..20 {
         propose(&nodes, vec![put(&format!("a{n}"), format!("{n}"))]).await;
     }
-    let index = propose(&nodes, vec![put("last", "before")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "last", "before").await;
 
     // Stop the leader. The others keep accepting writes.
     let at = leader(&nodes).await;
@@ -38,8 +38,7 @@ async fn writes_survive_the_loss_of_the_leader_and_restarts() {
     for id in 1..=3 {
         nodes.push(plan.start(id).await);
     }
-    let index = propose(&nodes, vec![put("last", "again")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "last", "again").await;
     for running in &nodes {
         assert_eq!(value(running, "a19"), Some(Bytes::from("19")));
         assert_eq!(value(running, "last"), Some(Bytes::from("again")));
@@ -102,22 +101,14 @@ async fn a_lagging_follower_gets_a_snapshot() {
     let back = nodes.pop().unwrap();
     back.stop().await;
     nodes.push(plan.start(id).await);
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_added_promoted_made_leader_and_removed() {
     let plan = Plan::new(4, Disks::memory(4));
-    let mut nodes = Vec::new();
-    for id in 1..=3 {
-        nodes.push(plan.start(id).await);
-    }
-    let members: Vec<Member> = (1..=3).map(|id| plan.member(id)).collect();
-    for running in &nodes {
-        running.node.bootstrap(members.clone()).unwrap();
-    }
+    let mut nodes = plan.start_founders(3).await;
     propose(&nodes, vec![put("a", "1")]).await;
     nodes.push(plan.start(4).await);
 
@@ -220,9 +211,7 @@ async fn a_transfer_without_a_target_returns_the_new_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() {
     let plan = Plan::new(3, Disks::memory(3));
-    let mut nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    let mut nodes = plan.start_settled().await;
 
     let at = leader(&nodes).await;
     let id = nodes[at].node.status().id;
@@ -245,8 +234,7 @@ async fn a_failed_sync_ends_the_node_and_power_cuts_lose_nothing_acknowledged() 
     for id in 1..=3 {
         nodes.push(plan.start(id).await);
     }
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     assert_eq!(value(&nodes[0], "a"), Some(Bytes::from("1")));
     assert_eq!(value(&nodes[0], "b"), Some(Bytes::from("2")));
     stop_all(nodes).await;
@@ -267,13 +255,9 @@ async fn leadership_is_watched_and_handed_over() {
     let changed = tokio::time::timeout(PATIENCE, other.leadership_changed(&seen)).await.expect("it never changes");
     assert_ne!(changed, seen);
     leader(&nodes).await;
-    tokio::time::timeout(Duration::from_secs(30), async {
-        for running in nodes {
-            running.stop().await;
-        }
-    })
-    .await
-    .expect("stopping without a leader takes for ever");
+    tokio::time::timeout(Duration::from_secs(30), stop_all(nodes))
+        .await
+        .expect("stopping without a leader takes for ever");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -293,8 +277,7 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
         }
     };
     tokio::time::timeout(Duration::from_secs(120), wait).await.expect("a node wins");
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "a", "1").await;
     let at = leader(&nodes).await;
     let gone = nodes.remove(at);
     let id = gone.node.status().id;
@@ -304,25 +287,8 @@ async fn a_dead_leader_is_noticed_by_its_closed_connection() {
     gone.node.die().await;
     let refused = nodes[0].node.forward_propose(id, vec![put("c", "3")], Vec::new(), PATIENCE).await;
     assert!(matches!(refused, Err(ForwardError::Unreachable(_))), "{refused:?}");
-    let index = propose(&nodes, vec![put("b", "2")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "b", "2").await;
     for running in nodes {
         running.node.die().await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_is_purged_when_it_reaches_the_byte_limit() {
-    let mut plan = Plan::new(1, Disks::sled());
-    plan.snapshot_bytes = 1 << 20;
-    let nodes = plan.start_cluster().await;
-    for n in 0..200 {
-        propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
-    }
-    until("the log is purged", || nodes[0].node.status().purged > 50).await;
-    stop_all(nodes).await;
-    let running = plan.start(1).await;
-    leader(std::slice::from_ref(&running)).await;
-    assert_eq!(value(&running, "k3"), Some(Bytes::from(vec![199; 60_000])));
-    running.stop().await;
 }

@@ -14,12 +14,6 @@ fn corrupt(running: &Running, value: &'static str) {
     running.replica.install(index, state);
 }
 
-async fn settled(plan: &Plan) -> Vec<Running> {
-    let nodes = plan.start_cluster().await;
-    same_everywhere(&nodes, propose(&nodes, vec![put("base", "1")]).await).await;
-    nodes
-}
-
 async fn quarantined(running: &Running) {
     until("the quarantine", || alarms(running).contains(&AlarmKind::Quarantined) && running.node.is_apart()).await;
 }
@@ -43,7 +37,7 @@ async fn roll_back(plan: &Plan, id: u64, copy: &Path) -> Running {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
     let plan = Plan::new(3, Disks::sled());
-    let mut nodes = settled(&plan).await;
+    let mut nodes = plan.start_settled().await;
     let at = leader(&nodes).await;
     corrupt(&nodes[at], "x");
     propose(&nodes, vec![put("next", "1")]).await;
@@ -73,7 +67,7 @@ async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_that_agrees_all_keep_voting() {
     let plan = Plan::new(3, Disks::memory(3));
-    let nodes = settled(&plan).await;
+    let nodes = plan.start_settled().await;
     nodes.iter().zip(["x", "y", "z"]).for_each(|(running, value)| corrupt(running, value));
     propose(&nodes, vec![put("next", "1")]).await;
     let differs = |running: &&Running| alarms(running) == [AlarmKind::Differs];
@@ -90,7 +84,7 @@ async fn without_a_majority_that_agrees_all_keep_voting() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_with_writes_that_a_rolled_back_majority_lacks_stops_serving() {
     let (plan, aside) = (Plan::new(3, Disks::sled()), tempfile::tempdir().unwrap());
-    let (mut nodes, copy) = (settled(&plan).await, aside.path().join("copy"));
+    let (mut nodes, copy) = (plan.start_settled().await, aside.path().join("copy"));
     let rolled_back = copy_a_follower(&plan, &mut nodes, &copy).await;
     let late = nodes.remove(usize::from(nodes[0].node.leadership().is_me));
     let (late_id, keeper) = (late.node.status().id, nodes[0].node.status().id);
@@ -129,7 +123,7 @@ async fn the_leader_reports_a_follower_that_lost_acknowledged_entries() {
     // The leader must keep its term while the follower restarts.
     let plan = Plan { election_timeout_ms: 3000, ..Plan::new(3, Disks::sled()) };
     let aside = tempfile::tempdir().unwrap();
-    let (mut nodes, copy) = (settled(&plan).await, aside.path().join("copy"));
+    let (mut nodes, copy) = (plan.start_settled().await, aside.path().join("copy"));
     let id = copy_a_follower(&plan, &mut nodes, &copy).await;
     let index = propose(&nodes, vec![put("acknowledged", "1")]).await;
     let at = leader(&nodes).await;

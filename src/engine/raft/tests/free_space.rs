@@ -4,7 +4,9 @@
 use bytes::Bytes;
 use ringfence_consensus::{Consensus as _, Membership as _};
 
-use super::harness::{Disks, Plan, applied, leader, of, propose, put, same_everywhere, stop_all, until, value};
+use super::harness::{
+    Disks, Plan, applied, leader, of, propose, put, put_everywhere, put_many, stop_all, until, value,
+};
 
 const RESERVE: u64 = 64 << 20;
 const PLENTY: u64 = 10 * RESERVE;
@@ -41,8 +43,7 @@ async fn a_leader_with_a_full_disk_gives_up_leading_and_returns_as_a_follower() 
 
     plan.disks.disk(full).set_room(PLENTY);
     applied(of(&nodes, full), index).await;
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     assert!(!of(&nodes, full).node.status().disk_full);
     stop_all(nodes).await;
 }
@@ -50,11 +51,7 @@ async fn a_leader_with_a_full_disk_gives_up_leading_and_returns_as_a_follower() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_leads_while_all_disks_are_full() {
     let plan = plan(3);
-    let nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    for running in &nodes {
-        applied(running, index).await;
-    }
+    let nodes = plan.start_settled().await;
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(0));
     until("all are full", || nodes.iter().all(|running| running.node.status().disk_full)).await;
     assert!(nodes.iter().all(|running| !running.node.leadership().is_me));
@@ -97,9 +94,7 @@ async fn a_snapshot_that_might_not_fit_is_postponed() {
     // Leave enough space to continue, but nothing above the reserve for a snapshot.
     plan.disks.disk(1).set_room(RESERVE);
     let nodes = plan.start_cluster().await;
-    for n in 0..30 {
-        propose(&nodes, vec![put(&format!("a{n}"), vec![0; 100])]).await;
-    }
+    put_many(&nodes, "a", 30, &[0; 100]).await;
     assert_eq!(nodes[0].node.status().snapshot, 0);
     plan.disks.disk(1).set_room(PLENTY);
     for n in 0.. {
@@ -117,15 +112,11 @@ async fn a_postponed_snapshot_is_due_again_after_as_many_bytes() {
     plan.snapshot_bytes = 1000;
     plan.disks.disk(1).set_room(RESERVE);
     let nodes = plan.start_cluster().await;
-    for n in 0..30 {
-        propose(&nodes, vec![put(&format!("a{n}"), vec![0; 100])]).await;
-    }
+    put_many(&nodes, "a", 30, &[0; 100]).await;
     assert_eq!(nodes[0].node.status().snapshot, 0);
     plan.disks.disk(1).set_room(PLENTY);
     until("it sees the free space", || nodes[0].node.status().disk_free_bytes == PLENTY).await;
-    for n in 0..30 {
-        propose(&nodes, vec![put(&format!("b{n}"), vec![0; 100])]).await;
-    }
+    put_many(&nodes, "b", 30, &[0; 100]).await;
     until("a snapshot stands", || nodes[0].node.status().snapshot > 0).await;
     stop_all(nodes).await;
 }

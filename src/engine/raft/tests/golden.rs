@@ -12,7 +12,8 @@ use std::{
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use ringfence_core::{
-    Claim, Command, Entry, Mode, Op, OpenSession, Put, Request, RequestId, SessionId, State, Txn, query::Stats,
+    Claim, Command, Entry, Mode, Op, OpenSession, Put, Refusal, Reply, Request, RequestId, SessionId, State, Txn,
+    query::Stats,
 };
 use ringfence_proto::{peer, storage as pb};
 
@@ -140,18 +141,24 @@ fn marks_match_the_golden_file() {
 
 #[test]
 fn the_golden_snapshot_is_readable() {
+    golden_snapshot("format-1.snapshot", &state());
+}
+
+/// Reads a golden snapshot, checks it against the state, and returns the state that it holds.
+pub fn golden_snapshot(name: &str, state: &State) -> State {
     let meta = SnapshotMeta {
         last_log_id: Some(place(9)),
         last_membership: StoredMembership::new(Some(place(8)), membership()),
     };
     let mut now = Vec::new();
-    format::write(&mut now, CLUSTER, &meta, &state()).unwrap();
-    let then = golden("format-1.snapshot", &[now.into()]);
+    format::write(&mut now, CLUSTER, &meta, state).unwrap();
+    let then = golden(name, &[now.into()]);
     let (read_meta, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
     assert_eq!(read_meta, meta);
     assert_eq!(read.verify_invariants(), Ok(()));
     // These requests must still have the same effect, or members of two versions would diverge.
-    assert_eq!(read.read(&Stats), state().read(&Stats));
+    assert_eq!(read.read(&Stats), state.read(&Stats));
+    read
 }
 
 fn peer_messages() -> Vec<Bytes> {
@@ -171,13 +178,7 @@ fn peer_messages() -> Vec<Bytes> {
     let start = peer::SnapshotStart { sender, vote, bytes: 99, ..peer::SnapshotStart::default() };
     let snapshot = peer::SnapshotChunk { chunk: Some(peer::snapshot_chunk::Chunk::Start(start)) };
     let transfer = peer::TransferLeaderRequest { sender, from: vote, last: id(1), to: 3 };
-    let propose = peer::ProposeRequest {
-        sender,
-        requests: requests().iter().map(codec::request_to).collect(),
-        traces: Vec::new(),
-    };
-    let replies = peer::ProposeReplies { results: samples::results().iter().map(codec::result_to).collect() };
-    let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
+    let [propose, proposed] = proposal_messages(&requests(), &samples::results());
     let promote = peer::admin_request::Admin::Promote(peer::Promote { id: 4, force: true });
     let admin = peer::AdminRequest { sender, admin: Some(promote), force_remove: false };
     vec![
@@ -185,8 +186,8 @@ fn peer_messages() -> Vec<Bytes> {
         asked.encode_to_vec().into(),
         snapshot.encode_to_vec().into(),
         transfer.encode_to_vec().into(),
-        propose.encode_to_vec().into(),
-        proposed.encode_to_vec().into(),
+        propose,
+        proposed,
         admin.encode_to_vec().into(),
     ]
 }
@@ -234,4 +235,14 @@ fn unknown_entries_and_commands_are_refused() {
     let unknown_command = pb::Request::default();
     let error = codec::request_from(unknown_command).unwrap_err();
     assert!(error.to_string().contains("newer version"), "{error}");
+}
+
+/// Encodes a forwarded proposal and its answer.
+pub fn proposal_messages(requests: &[Request], results: &[Result<Reply, Refusal>]) -> [Bytes; 2] {
+    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, ..peer::Sender::default() });
+    let propose =
+        peer::ProposeRequest { sender, requests: requests.iter().map(codec::request_to).collect(), traces: Vec::new() };
+    let replies = peer::ProposeReplies { results: results.iter().map(codec::result_to).collect() };
+    let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
+    [propose.encode_to_vec().into(), proposed.encode_to_vec().into()]
 }

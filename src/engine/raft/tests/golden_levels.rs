@@ -3,7 +3,6 @@
 //! [`super::golden`].
 
 use bytes::Bytes;
-use prost::Message;
 use ringfence_codec::backup::{self, Origin};
 use ringfence_core::{
     Claim, Command, Entry, Mode, Op, OpenSession, Put, PutClaim, Refusal, Reply, Request, RequestId, SessionId,
@@ -18,13 +17,12 @@ use ringfence_proto::peer;
 #[path = "../../codec/level_2_samples.rs"]
 mod samples;
 
-use super::golden::{CLUSTER, goes_through, golden, membership, place};
+use super::golden::{CLUSTER, goes_through, golden, golden_snapshot, place, proposal_messages};
 use super::{level_3_samples, level_4_samples};
 use crate::{
     codec,
     log_store::record,
-    snapshots::format,
-    types::{LogEntry, Payload, Proposal, SnapshotMeta, StoredMembership},
+    types::{LogEntry, Payload, Proposal},
 };
 
 /// A state with one of everything that level 2 added.
@@ -137,18 +135,8 @@ fn check_log(level: u32, requests: &[Request]) {
 }
 
 fn check_snapshot(level: u32, state: &State) {
-    let meta = SnapshotMeta {
-        last_log_id: Some(place(9)),
-        last_membership: StoredMembership::new(Some(place(8)), membership()),
-    };
-    let mut snapshot = Vec::new();
-    format::write(&mut snapshot, CLUSTER, &meta, state).unwrap();
-    let then = golden(&format!("level-{level}.snapshot"), &[snapshot.into()]);
-    let (_, read) = format::read(&mut &then[0][..], CLUSTER).unwrap();
-    assert_eq!(read.verify_invariants(), Ok(()));
+    let read = golden_snapshot(&format!("level-{level}.snapshot"), state);
     assert!(read.records().map(Result::unwrap).eq(state.records().map(Result::unwrap)));
-    // Equal hashes show that these requests still have the same effect.
-    assert_eq!(read.read(&Stats), state.read(&Stats));
 }
 
 fn check_snapshot_and_backup(level: u32, state: &State) {
@@ -172,12 +160,7 @@ fn check_peer_messages(level: u32, requests: &[Request], results: &[Result<Reply
     for result in results {
         assert_eq!(&ringfence_codec::result_from(codec::result_to(result)).unwrap(), result);
     }
-    let sender = Some(peer::Sender { cluster: CLUSTER, node: 2, to: 3, readmits: false, ..peer::Sender::default() });
-    let propose =
-        peer::ProposeRequest { sender, requests: requests.iter().map(codec::request_to).collect(), traces: Vec::new() };
-    let replies = peer::ProposeReplies { results: results.iter().map(codec::result_to).collect() };
-    let proposed = peer::ProposeResponse { result: Some(peer::propose_response::Result::Replies(replies)) };
-    let now: [Bytes; 2] = [propose.encode_to_vec().into(), proposed.encode_to_vec().into()];
+    let now = proposal_messages(requests, results);
     let then = golden(&format!("level-{level}.peer"), &now);
     assert_eq!(then, now, "older versions must be able to read what this one sends");
     goes_through::<peer::ProposeRequest>("propose", &then[0]);

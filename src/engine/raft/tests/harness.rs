@@ -18,7 +18,7 @@ use ringfence_consensus::{
 };
 use ringfence_core::{
     Command, Entry, Op, Put, Refusal, Reply, Request, Span, Txn,
-    query::{Range, Select, Stats},
+    query::{Range, Select},
 };
 use ringfence_proto::v1;
 use ringfence_replica::Replica;
@@ -190,8 +190,27 @@ impl Plan {
     }
 
     pub async fn start_cluster(&self) -> Vec<Running> {
+        self.start_founders(self.addresses.len() as u64).await
+    }
+
+    /// Starts the cluster, and waits until all nodes have applied `a = 1`.
+    pub async fn start_settled(&self) -> Vec<Running> {
+        let nodes = self.start_cluster().await;
+        put_everywhere(&nodes, "a", "1").await;
+        nodes
+    }
+
+    /// Starts a settled cluster of three. Returns the leader and the followers.
+    pub async fn start_three(&self) -> (Running, [Running; 2]) {
+        let mut nodes = self.start_settled().await;
+        let leads = nodes.remove(leader(&nodes).await);
+        (leads, nodes.try_into().ok().unwrap())
+    }
+
+    /// Starts a cluster of the first nodes.
+    pub async fn start_founders(&self, count: u64) -> Vec<Running> {
         let mut nodes = Vec::new();
-        let ids = 1..=self.addresses.len() as u64;
+        let ids = 1..=count;
         for id in ids.clone() {
             nodes.push(self.start(id).await);
         }
@@ -213,15 +232,13 @@ pub async fn start(settings: NodeSettings) -> Result<Running, StartError> {
 
 /// Waits until one of the nodes leads, and returns its position in `nodes`.
 pub async fn leader(nodes: &[Running]) -> usize {
-    let found = async {
-        loop {
-            if let Some(at) = nodes.iter().position(|running| running.node.leadership().is_me) {
-                return at;
-            }
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, found).await.expect("nobody leads")
+    let mut at = None;
+    until("a node leads", || {
+        at = nodes.iter().position(|running| running.node.leadership().is_me);
+        at.is_some()
+    })
+    .await;
+    at.unwrap()
 }
 
 /// The node with this id.
@@ -234,7 +251,7 @@ pub async fn same_everywhere(nodes: &[Running], index: u64) {
     for running in nodes {
         applied(running, index).await;
     }
-    let hashes: Vec<u64> = nodes.iter().map(hash).collect();
+    let hashes: Vec<u64> = nodes.iter().map(|running| running.replica.hash()).collect();
     assert!(hashes.windows(2).all(|pair| pair[0] == pair[1]), "{hashes:?}");
 }
 
@@ -277,10 +294,6 @@ pub fn value(running: &Running, key: &str) -> Option<Bytes> {
     let range = Range::new(Select::Span(Span::Key(Bytes::copy_from_slice(key.as_bytes()))));
     let answer = running.replica.read(&range).unwrap();
     answer.keys.into_iter().next().map(|key| key.value)
-}
-
-pub fn hash(running: &Running) -> u64 {
-    running.replica.read(&Stats).unwrap().hash
 }
 
 /// Waits until the condition holds.
@@ -339,4 +352,16 @@ pub fn alarms(running: &Running) -> Vec<AlarmKind> {
 pub async fn kill(running: Running) {
     running.node.die().await;
     running.stop().await;
+}
+
+/// Writes a key, waits until all nodes have applied it, and compares their states.
+pub async fn put_everywhere(nodes: &[Running], key: &str, value: &'static str) {
+    same_everywhere(nodes, propose(nodes, vec![put(key, value)]).await).await;
+}
+
+/// Writes the keys `<prefix>0`, `<prefix>1` and so on, one in each entry.
+pub async fn put_many(nodes: &[Running], prefix: &str, count: u64, value: &[u8]) {
+    for n in 0..count {
+        propose(nodes, vec![put(&format!("{prefix}{n}"), value.to_vec())]).await;
+    }
 }

@@ -3,21 +3,9 @@
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Ineligibility, Ineligible, Membership as _};
 
-use super::harness::{
-    Disks, Plan, Running, applied, leader, once_ready, propose, put, same_everywhere, stop_all, until,
-};
+use super::harness::{Disks, Plan, Running, applied, once_ready, propose, put, put_everywhere, stop_all, until};
 
 const RESERVE: u64 = 64 << 20;
-
-/// Starts three nodes. Returns the leader and the two followers.
-async fn three(plan: &Plan) -> (Running, [Running; 2]) {
-    let mut nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
-    let at = leader(&nodes).await;
-    let leads = nodes.remove(at);
-    (leads, nodes.try_into().ok().unwrap())
-}
 
 async fn transfer(leads: &Running, id: u64) -> Result<AdminDone, AdminError> {
     once_ready(|| leads.node.admin(Admin::TransferLeader { id })).await
@@ -31,7 +19,7 @@ fn reasons(refused: Result<AdminDone, AdminError>) -> Vec<(u64, Ineligibility)> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_that_is_down_is_not_handed_leadership() {
     let plan = Plan::new(3, Disks::memory(3));
-    let (leads, [lives, dies]) = three(&plan).await;
+    let (leads, [lives, dies]) = plan.start_three().await;
     let (id, dead) = (leads.node.status().id, dies.node.status().id);
     let seen = leads.node.leadership();
     dies.node.die().await;
@@ -55,7 +43,7 @@ async fn a_voter_that_is_down_is_not_handed_leadership() {
 async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
     let plan = Plan { election_timeout_ms: 500, ..Plan::new(3, Disks::memory(3)) };
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(10 * RESERVE));
-    let (leads, others) = three(&plan).await;
+    let (leads, others) = plan.start_three().await;
     let [full, stalls] = [0, 1].map(|at: usize| others[at].node.status().id);
     let seen = leads.node.leadership();
     plan.disks.disk(full).set_room(0);
@@ -82,8 +70,7 @@ async fn a_voter_whose_disk_is_full_or_stalls_is_not_handed_leadership() {
     plan.disks.disk(full).set_room(10 * RESERVE);
     proposing.await.unwrap();
     let nodes: Vec<Running> = others.into_iter().chain([leads]).collect();
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     stop_all(nodes).await;
 }
 
@@ -93,7 +80,7 @@ async fn a_stopping_leader_hands_over_to_a_voter_that_can_lead() {
     // The test ends before an election timeout, so any new leader got its role by transfer.
     plan.election_timeout_ms = 1000;
     (1..=3).for_each(|id| plan.disks.disk(id).set_room(10 * RESERVE));
-    let (leads, others) = three(&plan).await;
+    let (leads, others) = plan.start_three().await;
     let term = leads.node.leadership().term;
     plan.disks.disk(others[0].node.status().id).set_room(0);
     until("it is full", || others[0].node.status().disk_full).await;

@@ -3,7 +3,7 @@
 
 use ringfence_consensus::Membership as _;
 
-use super::harness::{Disks, Plan, Running, applied, leader, propose, put, stop_all, until};
+use super::harness::{Disks, Plan, Running, applied, leader, propose, put, stop_all, until, value};
 
 /// Writes enough for three snapshots of `entries` entries each.
 async fn write(nodes: &[Running], entries: u64, bytes: usize) -> u64 {
@@ -52,7 +52,7 @@ async fn kept_entries_are_also_limited_by_bytes() {
     let mut plan = Plan::new(1, Disks::sled());
     plan.snapshot_bytes = 1 << 20;
     let nodes = plan.start_cluster().await;
-    for n in 0..100 {
+    for n in 0..200 {
         propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
     }
     // The entry limit of 10 000 alone would keep all entries.
@@ -62,6 +62,8 @@ async fn kept_entries_are_also_limited_by_bytes() {
     let running = plan.start(1).await;
     let before = running.node.status().purged;
     let nodes = [running];
+    leader(&nodes).await;
+    assert_eq!(value(&nodes[0], "k3"), Some(vec![199_u8; 60_000].into()));
     for n in 0..100 {
         propose(&nodes, vec![put(&format!("k{}", n % 7), vec![n as u8; 60_000])]).await;
     }

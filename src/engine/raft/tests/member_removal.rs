@@ -3,18 +3,8 @@
 
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _};
 
-use super::harness::{Disks, PATIENCE, Plan, Running, leader, once_ready, propose, put, until, value};
+use super::harness::{Disks, PATIENCE, Plan, leader, once_ready, propose, put, stop_all, until, value};
 use crate::Node;
-
-/// Starts three nodes. Returns the leader, its id and the two followers.
-async fn three(plan: &Plan) -> (Running, u64, [Running; 2]) {
-    let mut nodes = plan.start_cluster().await;
-    propose(&nodes, vec![put("a", "1")]).await;
-    let at = leader(&nodes).await;
-    let leads = nodes.remove(at);
-    let others: [Running; 2] = nodes.try_into().ok().unwrap();
-    (leads, at as u64 + 1, others)
-}
 
 async fn remove(on: &Node, id: u64) -> Result<AdminDone, AdminError> {
     once_ready(|| on.admin(Admin::Remove { id, force: false })).await
@@ -27,7 +17,8 @@ fn members(node: &Node) -> Vec<(u64, bool)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removal_that_leaves_no_live_majority_is_refused() {
     let plan = Plan::new(3, Disks::memory(3));
-    let (leads, id, [lives, dies]) = three(&plan).await;
+    let (leads, [lives, dies]) = plan.start_three().await;
+    let id = leads.node.status().id;
     let (living, dead) = (lives.node.status().id, dies.node.status().id);
     let before = members(&leads.node);
     // The member has only just died. Its earlier answers must not count.
@@ -54,7 +45,8 @@ async fn a_removal_that_leaves_no_live_majority_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
     let plan = Plan::new(3, Disks::memory(3));
-    let (leads, id, [lives, dies]) = three(&plan).await;
+    let (leads, [lives, dies]) = plan.start_three().await;
+    let id = leads.node.status().id;
     let (living, dead) = (lives.node.status().id, dies.node.status().id);
     dies.node.die().await;
     let forced = leads.node.admin(Admin::Remove { id: living, force: true });
@@ -65,15 +57,14 @@ async fn a_forced_removal_completes_once_the_remaining_voters_are_back() {
     until("it is removed", || members(&leads.node) == left).await;
     propose(std::slice::from_ref(&leads), vec![put("b", "2")]).await;
     until("the one that came back has what was written", || value(&back, "b").is_some()).await;
-    for running in [lives, back, leads] {
-        running.stop().await;
-    }
+    stop_all([lives, back, leads]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_hands_over_before_it_is_removed() {
     let plan = Plan::new(3, Disks::memory(3));
-    let (leads, id, others) = three(&plan).await;
+    let (leads, others) = plan.start_three().await;
+    let id = leads.node.status().id;
     let result = remove(&leads.node, id).await;
     let Err(AdminError::NotLeader { leader: Some(successor_id) }) = result else { panic!("{result:?}") };
     assert_ne!(successor_id, id);
@@ -86,21 +77,13 @@ async fn a_leader_hands_over_before_it_is_removed() {
     assert_eq!(members(&next.node), left);
     propose(&others, vec![put("b", "2")]).await;
     leads.stop().await;
-    for running in others {
-        running.stop().await;
-    }
+    stop_all(others).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_learner_is_promoted_only_by_force() {
     let plan = Plan::new(4, Disks::memory(4));
-    let mut nodes = Vec::new();
-    for id in 1..=3 {
-        nodes.push(plan.start(id).await);
-    }
-    for running in &nodes {
-        running.node.bootstrap((1..=3).map(|id| plan.member(id)).collect()).unwrap();
-    }
+    let nodes = plan.start_founders(3).await;
     propose(&nodes, vec![put("a", "1")]).await;
     let learner = plan.start(4).await;
     let leads = nodes[leader(&nodes).await].node.clone();
@@ -114,7 +97,5 @@ async fn a_dead_learner_is_promoted_only_by_force() {
     assert!(members(&leads).contains(&(4, true)));
     // Three voters remain, and two of them must answer.
     remove(&leads, 4).await.unwrap();
-    for running in nodes {
-        running.stop().await;
-    }
+    stop_all(nodes).await;
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ringfence_consensus::{Admin, AdminDone, AdminError, Consensus as _, Membership as _, ProposeError, Proposed};
 
 use super::harness::{
-    Disks, PATIENCE, Plan, applied, leader, of, propose, put, same_everywhere, stop_all, until, value,
+    Disks, PATIENCE, Plan, applied, leader, of, propose, put, put_everywhere, same_everywhere, stop_all, until, value,
 };
 use crate::Node;
 
@@ -18,9 +18,7 @@ fn plan(nodes: usize) -> Plan {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     let plan = plan(3);
-    let nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    let nodes = plan.start_settled().await;
     let stalled = nodes[leader(&nodes).await].node.status().id;
     let node = &of(&nodes, stalled).node;
 
@@ -55,17 +53,14 @@ async fn a_leader_whose_disk_stalls_gives_up_leading_and_comes_back() {
     until("its disk is steady", || !node.status().disk_stalled).await;
     let back = of(&nodes, successor_id).node.admin(Admin::TransferLeader { id: stalled }).await;
     assert_eq!(back, Ok(AdminDone { leader: Some(stalled) }));
-    let index = propose(&nodes, vec![put("d", "4")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "d", "4").await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_whose_disk_stalls_is_not_given_the_leadership() {
     let plan = plan(3);
-    let nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    let nodes = plan.start_settled().await;
     let at = leader(&nodes).await;
     let (leads, stalled) = (nodes[at].node.status().id, nodes[(at + 1) % 3].node.status().id);
     plan.disks.disk(stalled).hold_syncs(true);
@@ -77,24 +72,20 @@ async fn a_follower_whose_disk_stalls_is_not_given_the_leadership() {
     assert!(matches!(refused, Err(AdminError::CannotLead(_))), "{refused:?}");
 
     plan.disks.disk(stalled).hold_syncs(false);
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     stop_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_resume_after_all_disks_stall_and_recover() {
     let plan = plan(3);
-    let nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    let nodes = plan.start_settled().await;
     (1..=3).for_each(|id| plan.disks.disk(id).hold_syncs(true));
     let proposing = tokio::spawn(put_at(nodes[leader(&nodes).await].node.clone(), "b"));
     until("all stall", || nodes.iter().all(|running| running.node.status().disk_stalled)).await;
 
     (1..=3).for_each(|id| plan.disks.disk(id).hold_syncs(false));
-    let index = propose(&nodes, vec![put("c", "3")]).await;
-    same_everywhere(&nodes, index).await;
+    put_everywhere(&nodes, "c", "3").await;
     // The proposal must end; its result doesn't matter.
     drop(tokio::time::timeout(PATIENCE, proposing).await.expect("the proposal never ends"));
     stop_all(nodes).await;
@@ -127,9 +118,7 @@ async fn the_only_voter_waits_for_its_disk_and_goes_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_waits_for_the_disks_of_a_majority_that_follows() {
     let plan = plan(3);
-    let nodes = plan.start_cluster().await;
-    let index = propose(&nodes, vec![put("a", "1")]).await;
-    same_everywhere(&nodes, index).await;
+    let nodes = plan.start_settled().await;
     let at = leader(&nodes).await;
     let (leads, others) = (&nodes[at].node, [(at + 1) % 3, (at + 2) % 3].map(|other| other as u64 + 1));
 

@@ -2,25 +2,18 @@
 
 use ringfence_consensus::Membership as _;
 
-use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, start, value};
+use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, put_many, start, stop_all, value};
 use crate::{DataPlace, NodeSettings, StartError};
 
 async fn refusal(settings: NodeSettings) -> StartError {
-    match start(settings).await {
-        Ok(_) => panic!("it starts"),
-        Err(error) => error,
-    }
+    start(settings).await.err().expect("it starts")
 }
 
 async fn one_with_data(disks: Disks) -> Plan {
     let plan = Plan::new(1, disks);
     let nodes = plan.start_cluster().await;
-    for n in 0..30 {
-        propose(&nodes, vec![put(&format!("k{n}"), "v")]).await;
-    }
-    for running in nodes {
-        running.stop().await;
-    }
+    put_many(&nodes, "k", 30, b"v").await;
+    stop_all(nodes).await;
     plan
 }
 
@@ -101,16 +94,12 @@ async fn a_damaged_snapshot_falls_back_and_two_are_refused() {
     plan.keep_entries = 0;
     let nodes = plan.start_cluster().await;
     leader(&nodes).await;
-    for n in 0..100 {
-        propose(&nodes, vec![put(&format!("k{n}"), "v")]).await;
-    }
+    put_many(&nodes, "k", 100, b"v").await;
     super::harness::until("there are two snapshots and the log is purged", || {
         nodes[0].node.status().snapshot >= 80 && nodes[0].node.status().purged >= 60
     })
     .await;
-    for running in nodes {
-        running.stop().await;
-    }
+    stop_all(nodes).await;
     let directory = plan.disks.directory(1).join("snapshots");
     let mut names: Vec<_> = std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     names.sort();
