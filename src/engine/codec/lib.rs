@@ -89,8 +89,6 @@ pub fn result_from(result: pb::Result) -> Result<Result<Reply, Refusal>, DecodeE
 #[cfg(test)]
 mod level_2_samples;
 #[cfg(test)]
-mod level_2_tests;
-#[cfg(test)]
 mod samples;
 #[cfg(test)]
 mod tests;

@@ -1,21 +1,25 @@
 use bytes::Bytes;
 use prost::Message;
 use ringfence_core::{
-    Claim, Command, Compare, Delete, Entry, KeyVersion, Mode, Op, OpenSession, Put, Relation, Request, RequestId,
-    SessionId, SessionKind, Span, State, Target, Txn, Which,
+    Claim, Command, Compare, Delete, Entry, KeyVersion, Mode, Op, OpenSession, Put, PutClaim, Relation, Request,
+    RequestId, SessionId, SessionKind, Span, State, Target, Txn, Which,
+    access::{AccessChange, User},
     query::{Range, Select},
     snapshot::{self, Record},
     tree::{Acl, Action, Identity, Lifetime, NodeRecord, Tree, TreeOp},
 };
 
-use super::{entry_from, entry_to, record_from, record_to, result_from, result_to, samples::*};
+use super::{
+    entry_from, entry_to, level_2_samples as level_2, record_from, record_to, result_from, result_to, samples::*,
+};
 
 #[test]
 fn entries_survive_a_round_trip() {
     let id = Some(RequestId { session: SessionId(3), sequence: 4 });
     let mut requests: Vec<Request> = commands().into_iter().map(Request::from).collect();
     requests.extend(commands().into_iter().map(|command| Request { id, ..command.into() }));
-    for requests in [Vec::new(), requests] {
+    assert!(level_2::requests().iter().all(|request| request.level() == 2), "older members can't read them");
+    for requests in [Vec::new(), requests, level_2::requests()] {
         let entry = Entry { clock_ms: 1, wall_ms: u64::MAX, requests };
         assert_eq!(entry_from(&entry_to(&entry)).unwrap(), entry);
     }
@@ -34,62 +38,65 @@ fn the_superuser_and_container_lifetimes_survive_a_round_trip() {
 
 #[test]
 fn results_survive_a_round_trip() {
-    for result in results() {
+    for result in results().into_iter().chain(level_2::results()) {
         assert_eq!(result_from(result_to(&result)).unwrap(), result);
     }
 }
 
 #[test]
 fn records_survive_a_round_trip() {
+    let header = snapshot::Header {
+        format: 1,
+        revision: 2,
+        compacted: 3,
+        clock_ms: 4,
+        sequential: 5,
+        hash: u64::MAX,
+        level: 2,
+        rules: 0,
+        enforced: false,
+    };
+    let session = snapshot::Session {
+        id: SessionId(1),
+        owner: "o".to_owned(),
+        ttl_ms: 2,
+        deadline_ms: 3,
+        opened_wall_ms: 4,
+        sequence: 5,
+        principal: String::new(),
+        kind: SessionKind::Own,
+        password: Bytes::new(),
+        connection: 0,
+    };
+    let claim = snapshot::Claim {
+        name: bytes("n"),
+        session: SessionId(1),
+        suffix: Bytes::new(),
+        token: 2,
+        mode: Mode::Shared,
+        attempt: 3,
+        claimed_wall_ms: 4,
+        granted_wall_ms: 5,
+        key: Bytes::new(),
+    };
+    let (principal, kind) = ("alice".to_owned(), SessionKind::Attached);
+    let attached =
+        snapshot::Session { principal, kind, password: bytes("hash"), connection: u64::MAX, ..session.clone() };
     let mut records = vec![
-        Record::Header(snapshot::Header {
-            format: 1,
-            revision: 2,
-            compacted: 3,
-            clock_ms: 4,
-            sequential: 5,
-            hash: u64::MAX,
-            level: 2,
-            rules: 0,
-            enforced: false,
-        }),
-        Record::Session(snapshot::Session {
-            id: SessionId(1),
-            owner: "o".to_owned(),
-            ttl_ms: 2,
-            deadline_ms: 3,
-            opened_wall_ms: 4,
-            sequence: 5,
-            principal: String::new(),
-            kind: SessionKind::Own,
-            password: Bytes::new(),
-            connection: 0,
-        }),
-        Record::Claim(snapshot::Claim {
-            name: bytes("n"),
-            session: SessionId(1),
-            suffix: Bytes::new(),
-            token: 2,
-            mode: Mode::Shared,
-            attempt: 3,
-            claimed_wall_ms: 4,
-            granted_wall_ms: 5,
-            key: Bytes::new(),
-        }),
+        Record::Header(snapshot::Header { rules: 7, enforced: true, ..header }),
+        Record::Header(header),
+        Record::Session(attached),
+        Record::Session(session),
+        Record::Claim(snapshot::Claim { mode: Mode::Exclusive, attempt: 0, key: bytes("lock/1"), ..claim.clone() }),
+        Record::Claim(claim),
+        Record::Permits(snapshot::Permits { name: bytes("pool"), permits: 3, owners: 4 }),
+        Record::Role(level_2::role().into()),
+        Record::User(level_2::user().into()),
         Record::Trailer(snapshot::Trailer { records: 9 }),
     ];
     for session in [None, Some(SessionId(7))] {
-        records.push(Record::Version(KeyVersion {
-            key: bytes("k"),
-            value: bytes("v"),
-            create_revision: 1,
-            mod_revision: 2,
-            version: 3,
-            session,
-            wall_ms: 4,
-            claim: session.is_some(),
-            deleted: session.is_none(),
-        }));
+        let (claim, deleted) = (session.is_some(), session.is_none());
+        records.push(Record::Version(KeyVersion { session, claim, deleted, ..key() }));
     }
     for result in results() {
         let session = SessionId(1);
@@ -114,6 +121,13 @@ fn leaving() -> Vec<Command> {
     let reading = Op::Range(Range { revision: 0, ..range(Select::Children(bytes("k"))) });
     let deleting = Op::Delete(Delete { prev: true, ..Delete::new(Span::Key(bytes("bound"))) });
     let compare = Compare::new(bytes("key"), Relation::Equal, Target::Value(bytes("value")));
+    let attached = OpenSession {
+        kind: SessionKind::Attached,
+        password: "hash".into(),
+        connection: 3,
+        ..OpenSession::new(SessionId(7), 500, "app")
+    };
+    let join = Put { session: Some(one), claim: PutClaim::Join, ..Put::new("queue/1", "v") };
     vec![
         open(one),
         open(two),
@@ -127,6 +141,12 @@ fn leaving() -> Vec<Command> {
         claim(two, ""),
         Command::Release { name: bytes("lock"), session: one, which: Which::Suffix(bytes("a")) },
         Command::CloseSession { id: two },
+        Command::RaiseLevel { level: 2 },
+        Command::OpenSession(attached),
+        Command::Txn(Txn { then: vec![Op::Put(join)], ..Txn::default() }),
+        Command::SetPermits { name: "pool".into(), permits: 3 },
+        Command::ChangeAccess(AccessChange::PutRole(level_2::role())),
+        Command::ChangeAccess(AccessChange::PutUser(User { roles: vec!["reader".to_owned()], ..level_2::user() })),
     ]
 }
 
@@ -160,4 +180,19 @@ fn damaged_bytes_are_errors_and_never_panics() {
     assert!(super::request_from(unknown).is_err());
     let empty = ringfence_proto::storage::Result::decode(&[][..]).unwrap();
     assert!(result_from(empty).is_err());
+}
+
+/// If a member ignored a field that a newer version wrote, the member's state would diverge from
+/// that of newer members.
+#[test]
+fn an_entry_with_an_unknown_field_is_refused() {
+    let put = Command::Txn(Txn { then: vec![Op::Put(Put::new("k", "v"))], ..Txn::default() });
+    let entry =
+        ringfence_proto::storage::Entry { clock_ms: 1, wall_ms: 2, requests: vec![super::request_to(&put.into())] };
+    let known = entry.encode_to_vec();
+    assert!(entry_from(&known.clone().into()).is_ok());
+    let mut newer = known;
+    prost::encoding::uint64::encode(1000, &1, &mut newer);
+    let error = entry_from(&newer.into()).unwrap_err();
+    assert!(error.to_string().contains("newer version"), "{error}");
 }
