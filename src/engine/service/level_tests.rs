@@ -1,11 +1,11 @@
 //! Tests that a request which needs a newer feature level than the cluster has is refused before it
 //! enters the log. Older members would stop when they read such a request.
 
-use ringfence_core::{Command, Entry, Op, Put, Refusal, Reply, Txn, levels::LEVEL_ETCD};
+use ringfence_core::{Command, Op, Put, Refusal, Reply, Txn, levels::LEVEL_ETCD};
 
 use crate::{
     Service, ServiceError,
-    authorization::tests::service_in,
+    authorization::tests::{apply, service_in, settle},
     proposer::fake::{FakeCluster, ME, NOBODY, fake_cluster},
 };
 
@@ -13,13 +13,8 @@ use crate::{
 async fn behind() -> (FakeCluster, Service) {
     let cluster = fake_cluster(ME, 100);
     let service = service_in(&cluster, None);
-    raise(&cluster, LEVEL_ETCD - 1);
+    apply(&cluster, vec![Command::RaiseLevel { level: LEVEL_ETCD - 1 }]);
     (cluster, service)
-}
-
-fn raise(cluster: &FakeCluster, level: u32) {
-    let requests = vec![Command::RaiseLevel { level }.into()];
-    cluster.fake.apply(&Entry { requests, ..Entry::default() });
 }
 
 fn nested() -> Command {
@@ -35,7 +30,7 @@ async fn a_request_above_the_feature_level_never_enters_the_log() {
     assert_eq!(service.write(nested(), None).await, Err(ServiceError::Refused(refusal)));
     assert_eq!(cluster.fake.batches().len(), entries);
 
-    raise(&cluster, LEVEL_ETCD);
+    apply(&cluster, vec![Command::RaiseLevel { level: LEVEL_ETCD }]);
     assert!(matches!(service.write(nested(), None).await, Ok(Reply::Txn(_))));
 }
 
@@ -44,11 +39,9 @@ async fn a_member_that_is_behind_asks_for_the_level_before_it_refuses() {
     let (cluster, service) = behind().await;
     cluster.fake.lead(NOBODY);
     let write = tokio::spawn(async move { service.write(nested(), None).await });
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
+    settle().await;
     assert!(!write.is_finished(), "the member doesn't know the cluster's level yet");
-    raise(&cluster, LEVEL_ETCD);
+    apply(&cluster, vec![Command::RaiseLevel { level: LEVEL_ETCD }]);
     cluster.fake.lead(ME);
     assert!(matches!(write.await.unwrap(), Ok(Reply::Txn(_))));
 }

@@ -15,7 +15,7 @@ use crate::{
     Interest, Service, ServiceError, Until,
     authorization::{
         Principal,
-        tests::{apply, enforce, rule, service, service_in},
+        tests::{apply, enforce, rule, service, service_in, settle},
     },
     proposer::fake::{Fake, FakeCluster, ME, OTHER, fake_cluster},
     reader::ReadError,
@@ -93,13 +93,6 @@ fn claim(session: u64, attempt: u64) -> Claim {
     Claim { attempt, ..Claim::new(NAME, SessionId(session)) }
 }
 
-/// Lets all runnable tasks run.
-async fn settle() {
-    for _ in 0..100 {
-        tokio::task::yield_now().await;
-    }
-}
-
 async fn until(what: &str, mut so: impl FnMut() -> bool) {
     let wait = async {
         while !so() {
@@ -138,12 +131,7 @@ async fn a_cancelled_wait_withdraws_its_claim() {
 async fn a_claim_in_flight_is_withdrawn_after_it_is_applied() {
     let held = HeldLock::new().await;
     // Block all proposals.
-    held.fake()
-        .proposal_permits
-        .acquire_many(held.fake().proposal_permits.available_permits() as u32)
-        .await
-        .unwrap()
-        .forget();
+    held.fake().proposal_permits.forget_permits(PLENTY);
     let mut asking = Box::pin(held.service.claim(claim(2, 1), None));
     assert!(futures::poll!(&mut asking).is_pending());
     settle().await;

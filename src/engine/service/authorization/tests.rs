@@ -53,6 +53,13 @@ pub fn apply(cluster: &FakeCluster, commands: Vec<Command>) {
     assert!(replies.iter().all(Result::is_ok), "{replies:?}");
 }
 
+/// Lets all runnable tasks run.
+pub async fn settle() {
+    for _ in 0..100 {
+        tokio::task::yield_now().await;
+    }
+}
+
 fn user(name: &str, role: &str) -> Command {
     let roles = vec![role.to_owned()];
     Command::ChangeAccess(AccessChange::PutUser(User { name: name.to_owned(), password: Bytes::new(), roles }))
@@ -242,15 +249,12 @@ async fn a_write_is_checked_again_if_the_rules_change_in_flight() {
     // Hold the write in flight while the rules change. In the first round the new rules allow the
     // write, and in the second they forbid it.
     for (rules, allowed) in [(vec![rule("a", "wr")], true), (vec![rule("b", "w")], false)] {
-        let permits = cluster.fake.proposal_permits.available_permits();
-        cluster.fake.proposal_permits.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
+        let permits = cluster.fake.proposal_permits.forget_permits(usize::MAX);
         let write = tokio::spawn({
             let alice = alice.clone();
             async move { alice.write(put("a"), None).await }
         });
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
+        settle().await;
         apply(&cluster, vec![role("some", rules)]);
         cluster.fake.proposal_permits.add_permits(permits);
         assert_eq!(write.await.unwrap().is_ok(), allowed);
@@ -263,12 +267,9 @@ async fn a_write_is_checked_again_if_the_first_rules_arrive_in_flight() {
     for (key, allowed) in [("a", true), ("b", false)] {
         let (cluster, service) = service();
         let alice = service.for_principal(Principal::named("alice"));
-        let permits = cluster.fake.proposal_permits.available_permits();
-        cluster.fake.proposal_permits.acquire_many(u32::try_from(permits).unwrap()).await.unwrap().forget();
+        let permits = cluster.fake.proposal_permits.forget_permits(usize::MAX);
         let write = tokio::spawn(async move { alice.write(put(key), None).await });
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
-        }
+        settle().await;
         enforce(&cluster, vec![rule("a", "w")]);
         cluster.fake.proposal_permits.add_permits(permits);
         let written = write.await.unwrap();
