@@ -58,11 +58,15 @@ where
     let asked = Arc::new(AtomicBool::new(false));
     let messages = FramedRead::with_capacity(reading, Frames::new(rules.bytes_max), BUFFER_BYTES);
     let silence = rules.silence_max.map(SilenceDetector::new);
-    let outgoing = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
+    let mut outgoing = respond(Asked { messages, is_question: rules.is_question, asked: asked.clone(), silence });
     // No size limit here: the code that builds the outgoing messages already limits their size.
     let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Incoming>::new(usize::MAX), BUFFER_BYTES);
     writing.set_backpressure_boundary(WRITE_BATCH_BYTES);
-    Answered { outgoing, asked }.map(Ok).forward(writing).await
+    let answers = futures::stream::poll_fn(move |context| match outgoing.poll_next_unpin(context) {
+        Poll::Pending if asked.swap(false, Ordering::Relaxed) => Poll::Ready(Some(Sent::default())),
+        polled => polled,
+    });
+    answers.map(Ok).forward(writing).await
 }
 
 /// The incoming messages of a link, without its pings. The stream always ends with an error.
@@ -82,7 +86,7 @@ impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, S
                 silence.heard = true;
             }
             match &message {
-                // Remember that a ping arrived. No wake-up is needed, because `Answered` checks
+                // Remember that a ping arrived. No wake-up is needed, because `answer` checks
                 // this flag right after it polls this stream.
                 Some(Ok(question)) if (self.is_question)(question) => self.asked.store(true, Ordering::Relaxed),
                 None => return Poll::Ready(Some(Err(Status::cancelled("the other side has disconnected")))),
@@ -117,22 +121,5 @@ impl SilenceDetector {
             }
         }
         false
-    }
-}
-
-struct Answered<S> {
-    outgoing: S,
-    asked: Arc<AtomicBool>,
-}
-
-impl<Sent: Default, S: Stream<Item = Sent> + Unpin> Stream for Answered<S> {
-    type Item = Sent;
-
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Sent>> {
-        let outgoing = self.outgoing.poll_next_unpin(context);
-        if outgoing.is_pending() && self.asked.swap(false, Ordering::Relaxed) {
-            return Poll::Ready(Some(Sent::default()));
-        }
-        outgoing
     }
 }

@@ -393,8 +393,8 @@ impl Storage {
         }
     }
 
-    /// Runs the queued jobs and ends the worker, which releases the engine. Blocks until the worker
-    /// has ended.
+    /// Runs the queued jobs and ends the worker, which releases the engine. Outside the
+    /// simulation, blocks until the worker has ended.
     pub fn close(&self) {
         self.jobs.lock().take();
         #[cfg(not(madsim))]

@@ -165,8 +165,8 @@ impl Forwarder<'_> {
         self.within(ask!("forward", self.to, client.meet(request))).await.ok()
     }
 
-    /// Asks for the checkpoint at `index`. `None` if the member doesn't answer, or runs a version that
-    /// can't compare.
+    /// Asks for the checkpoint at `index`. `None` if the member doesn't answer, or runs a version
+    /// that can't compare.
     pub async fn compare(&self, index: u64) -> Option<pb::CompareResponse> {
         let request = pb::CompareRequest { sender: self.sender(), index };
         let mut client = self.client().ok()?;

@@ -165,10 +165,8 @@ impl PeerService {
             Ok(request)
         };
         let requests = until_refused(messages, convert, refusal);
-        let answers = self
-            .raft
-            .stream_append(requests)
-            .map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
+        let answers = self.raft.stream_append(requests);
+        let answers = answers.map(|answer| answer.as_ref().map(convert::stream_response_to).map_err(unavailable));
         let last_word = futures::stream::once(async move { refused.lock().take() });
         let answers = answers.chain(last_word.filter_map(|refused| async move { refused.map(Err) }));
         let stopping = self.stopping.clone();
