@@ -132,18 +132,16 @@ impl Settings {
     pub fn from_values(values: &Values) -> Result<Self, ConfigError> {
         let mut reader = Reader::new(values);
         let settings = Self::read(&mut reader);
-        if let Some(settings) = &settings
-            && reader.problems.is_empty()
-        {
+        if reader.problems.is_empty() {
             settings.check(&mut reader);
         }
         reader.problems.into_result()?;
-        settings.ok_or_else(|| ConfigError::new("the configuration is incomplete"))
+        Ok(settings)
     }
 
-    /// Reads every value, even after an error, so that all problems are reported. Returns `None` if
-    /// a required value is missing or invalid.
-    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+    /// Reads every value, even after an error, so that all problems are reported. If there is a
+    /// problem, the result may hold placeholders and must not be used.
+    fn read(reader: &mut Reader<'_>) -> Self {
         let cluster = required(reader, "cluster", "a name, the same on all members", Reader::cluster);
         let node_id = required(reader, "node_id", "a whole number that is unique to this member", |reader| {
             reader.number("node_id", 1..=NODE_ID_MAX, "")
@@ -152,76 +150,62 @@ impl Settings {
         let listen = "an IP address and a port";
         let client_listen = required(reader, "client_listen", listen, |reader| reader.listen("client_listen"));
         let peer_listen = required(reader, "peer_listen", listen, |reader| reader.listen("peer_listen"));
+
+        let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
+        let (client, peer) = (client_listen.unwrap_or(nowhere), peer_listen.unwrap_or(nowhere));
+        let data = DataPlace::Directory(data_dir.unwrap_or_default());
+        let mut settings = Self::new(&cluster.unwrap_or_default(), node_id.unwrap_or_default(), client, peer, data);
+
         let client_address = reader.address("client_address");
         let peer_address = reader.address("peer_address");
-        let client_tls = reader.tls("client", false);
-        let peer_tls = reader.tls("peer", true);
-        let jwt = super::jwt::read(reader);
-        let metrics_listen = reader.listen("metrics_listen");
-        let http_names = reader.names("http_names");
-        let http_origins = reader.origins("http_origins");
-        let zookeeper = super::zookeeper::read(reader);
-        let redis = read_redis(reader);
-        let join = reader.flag("join");
-        let members = reader.members();
-        let found_without = reader.found_without();
-        let founding_wait_ms = reader.number("founding_wait_ms", 0..=3_600_000, " of milliseconds");
-        let heartbeat_ms = reader.number("heartbeat_ms", 10..=10_000, " of milliseconds");
-        let election_min = reader.number("election_timeout_ms_min", 30..=60_000, " of milliseconds");
-        let election_max = reader.number("election_timeout_ms_max", 31..=120_000, " of milliseconds");
-        let leader_priority = reader.number("leader_priority", 0..=100, "");
-        let snapshot_entries = reader.number("snapshot_entries", 100..=1_000_000_000, "");
-        let snapshot_bytes = reader.number("snapshot_bytes", 1 << 20..=1 << 40, " of bytes");
-        let keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "");
-        let disk_reserve_bytes = reader.number("disk_reserve_bytes", 1 << 20..=1 << 40, " of bytes");
-        let history_bytes = reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes");
-        let state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
-        let most_each = reader.most_each();
-        let audit_log = reader.audit_log();
-        let slow_request_ms = reader.number("slow_request_ms", 0..=3_600_000, " of milliseconds");
-        let otlp_endpoint = reader.otlp_endpoint();
-        let traces_per_second = reader.number("traces_per_second", 0..=500, "");
-        let log_format = reader.log_format();
-        let log_level = reader.log_level();
-
-        let data = DataPlace::Directory(data_dir?);
-        let mut settings = Self::new(&cluster?, node_id?, client_listen?, peer_listen?, data);
-        settings.members = members.unwrap_or_default();
+        settings.client_tls = reader.tls("client", false);
+        settings.node.peer_tls = reader.tls("peer", true);
+        settings.jwt = super::jwt::read(reader);
+        settings.metrics_listen = reader.listen("metrics_listen");
+        settings.http_names = reader.names("http_names").unwrap_or_default();
+        settings.http_origins = reader.origins("http_origins").unwrap_or_default();
+        settings.zookeeper = super::zookeeper::read(reader);
+        let (listen, tls_listen) = reader.ports("redis_listen", "redis_tls_listen");
+        let flush = reader.flag("redis_flush").unwrap_or_default();
+        settings.redis = ringfence_redis::Settings { listen, tls_listen, flush };
+        settings.join = reader.flag("join").unwrap_or(settings.join);
+        settings.members = reader.members().unwrap_or_default();
         // If `members` lists this member, its addresses default to the ones in that list.
         let own = settings.members.iter().find(|member| member.id == settings.node.id).cloned();
         let own_client = own.as_ref().map(|own| own.client_address.clone());
         let own_peer = own.map(|own| own.peer_address);
         settings.node.client_address = client_address.or(own_client).unwrap_or(settings.node.client_address);
         settings.node.peer_address = peer_address.or(own_peer).unwrap_or(settings.node.peer_address);
-        settings.client_tls = client_tls;
-        settings.jwt = jwt;
-        settings.node.peer_tls = peer_tls;
-        settings.metrics_listen = metrics_listen;
-        settings.http_names = http_names.unwrap_or_default();
-        settings.http_origins = http_origins.unwrap_or_default();
-        settings.zookeeper = zookeeper;
-        settings.redis = redis;
-        settings.join = join.unwrap_or(settings.join);
-        settings.node.found_without = found_without.unwrap_or_default();
-        settings.node.heartbeat_ms = heartbeat_ms.unwrap_or(settings.node.heartbeat_ms);
-        settings.node.election_timeout_ms_min = election_min.unwrap_or(settings.node.election_timeout_ms_min);
-        settings.node.election_timeout_ms_max = election_max.unwrap_or(settings.node.election_timeout_ms_max);
-        settings.node.leader_priority = leader_priority.map_or(0, |priority| priority as u32);
-        let elections_ms = FOUNDING_WAIT_ELECTIONS * settings.node.election_timeout_ms_max;
-        settings.node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
-        settings.node.snapshot_entries = snapshot_entries.unwrap_or(settings.node.snapshot_entries);
-        settings.node.keep_entries = keep_entries.unwrap_or(settings.node.keep_entries);
-        settings.node.disk_reserve_bytes = disk_reserve_bytes.unwrap_or(settings.node.disk_reserve_bytes);
-        settings.fit_volume(snapshot_bytes, history_bytes);
-        settings.state_bytes_max = state_bytes_max;
-        settings.most_each = most_each;
-        settings.audit_log = audit_log;
-        settings.slow_request_ms = slow_request_ms.unwrap_or(settings.slow_request_ms);
-        settings.otlp_endpoint = otlp_endpoint;
-        settings.traces_per_second = traces_per_second.and_then(|number| u32::try_from(number).ok()).unwrap_or(0);
-        settings.log_format = log_format.unwrap_or(settings.log_format);
-        settings.log_level = log_level.unwrap_or(settings.log_level);
-        Some(settings)
+
+        let node = &mut settings.node;
+        node.found_without = reader.found_without().unwrap_or_default();
+        let mut ms = |key, range| reader.number(key, range, " of milliseconds");
+        let founding_wait_ms = ms("founding_wait_ms", 0..=3_600_000);
+        node.heartbeat_ms = ms("heartbeat_ms", 10..=10_000).unwrap_or(node.heartbeat_ms);
+        node.election_timeout_ms_min =
+            ms("election_timeout_ms_min", 30..=60_000).unwrap_or(node.election_timeout_ms_min);
+        node.election_timeout_ms_max =
+            ms("election_timeout_ms_max", 31..=120_000).unwrap_or(node.election_timeout_ms_max);
+        let elections_ms = FOUNDING_WAIT_ELECTIONS * node.election_timeout_ms_max;
+        node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
+        node.leader_priority = reader.number("leader_priority", 0..=100, "").map_or(0, |priority| priority as u32);
+        node.snapshot_entries =
+            reader.number("snapshot_entries", 100..=1_000_000_000, "").unwrap_or(node.snapshot_entries);
+        let snapshot_bytes = reader.number("snapshot_bytes", 1 << 20..=1 << 40, " of bytes");
+        node.keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "").unwrap_or(node.keep_entries);
+        node.disk_reserve_bytes =
+            reader.number("disk_reserve_bytes", 1 << 20..=1 << 40, " of bytes").unwrap_or(node.disk_reserve_bytes);
+        settings.fit_volume(snapshot_bytes, reader.number("history_bytes", 1 << 20..=1 << 40, " of bytes"));
+        settings.state_bytes_max = reader.number("state_bytes_max", 1 << 20..=1 << 50, " of bytes");
+        settings.most_each = reader.most_each();
+        settings.audit_log = reader.audit_log();
+        settings.slow_request_ms =
+            reader.number("slow_request_ms", 0..=3_600_000, " of milliseconds").unwrap_or(settings.slow_request_ms);
+        settings.otlp_endpoint = reader.otlp_endpoint();
+        settings.traces_per_second = reader.number("traces_per_second", 0..=500, "").map_or(0, |number| number as u32);
+        settings.log_format = reader.log_format().unwrap_or(settings.log_format);
+        settings.log_level = reader.log_level().unwrap_or(settings.log_level);
+        settings
     }
 
     /// Sets the two sizes that decide the disk usage. Their defaults shrink on a small volume.
@@ -384,12 +368,4 @@ fn required<'a, T>(
         return None;
     }
     read(reader)
-}
-
-fn read_redis(reader: &mut Reader<'_>) -> ringfence_redis::Settings {
-    let (listen, tls_listen) = (reader.listen("redis_listen"), reader.listen("redis_tls_listen"));
-    if tls_listen.is_some() && reader.values.get("client_tls_cert").is_none() {
-        reader.bad("redis_tls_listen", "needs a certificate: set client_tls_cert and client_tls_key");
-    }
-    ringfence_redis::Settings { listen, tls_listen, flush: reader.flag("redis_flush").unwrap_or_default() }
 }

@@ -15,10 +15,7 @@ const JAAS_BYTES_MAX: u64 = 1 << 20;
 /// Reads the ZooKeeper settings, and records any problems with them.
 pub fn read(reader: &mut Reader<'_>) -> Settings {
     let default = Settings::default();
-    let (listen, tls_listen) = (reader.listen("zookeeper_listen"), reader.listen("zookeeper_tls_listen"));
-    if tls_listen.is_some() && reader.values.get("client_tls_cert").is_none() {
-        reader.bad("zookeeper_tls_listen", "needs a certificate: set client_tls_cert and client_tls_key");
-    }
+    let (listen, tls_listen) = reader.ports("zookeeper_listen", "zookeeper_tls_listen");
     let reads = reader.text("zookeeper_reads", READS).unwrap_or("local");
     let linearizable_reads = reads.eq_ignore_ascii_case("linearizable");
     if !linearizable_reads && !reads.eq_ignore_ascii_case("local") {
@@ -62,10 +59,8 @@ fn logins(reader: &mut Reader<'_>) -> Logins {
         reader.bad("zookeeper_sasl_superusers", format!("has {name:?}, which isn't a user in zookeeper_sasl_jaas"));
     }
     const SUBJECT: &str = "a certificate's whole subject, such as CN=admin,O=Example";
-    let x509_superuser = reader.text("zookeeper_x509_superuser", SUBJECT).map(str::to_owned);
-    if let Some(subject) = x509_superuser.as_ref().filter(|subject| !subject.contains('=')) {
-        reader.bad("zookeeper_x509_superuser", format!("is {subject:?}; it must be {SUBJECT}"));
-    }
+    let whole = |subject: &str| subject.contains('=').then(|| subject.to_owned());
+    let x509_superuser = reader.parsed("zookeeper_x509_superuser", SUBJECT, whole);
     let ensemble_names = names(reader, "zookeeper_ensemble_names");
     Logins { super_digest, sasl_superusers, x509_superuser, sasl_users, ensemble_names }
 }

@@ -70,14 +70,20 @@ impl<'a> Reader<'a> {
 
     /// Reads a non-empty string. `wanted` describes a valid value, for the error message.
     pub fn text(&mut self, key: &str, wanted: &str) -> Option<&'a str> {
+        self.parsed(key, wanted, Some)
+    }
+
+    /// Reads a non-empty string and parses it. Reports a problem if `parse` returns `None`.
+    pub fn parsed<T>(&mut self, key: &str, wanted: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
         let (value, origin) = self.values.get(key)?;
-        match value {
-            Value::Word(text) | Value::Text(text) if !text.is_empty() => Some(text),
-            _ => {
-                self.wrong(key, value, origin, wanted);
-                None
-            }
+        if let Value::Word(text) | Value::Text(text) = value
+            && !text.is_empty()
+            && let Some(parsed) = parse(text)
+        {
+            return Some(parsed);
         }
+        self.wrong(key, value, origin, wanted);
+        None
     }
 
     /// Reads an integer within `range`.
@@ -113,40 +119,34 @@ impl<'a> Reader<'a> {
     pub fn listen(&mut self, key: &str) -> Option<SocketAddr> {
         const FORM: &str =
             "an IP address and a port from 1 to 65535, such as 127.0.0.1:7601, 0.0.0.0:7601 or [::]:7601";
-        let text = self.text(key, FORM)?;
-        // `localhost` is 127.0.0.1 on every machine.
-        let address = text.replacen("localhost:", "127.0.0.1:", usize::from(text.starts_with("localhost:")));
-        match address.parse::<SocketAddr>() {
-            Ok(listen) if listen.port() != 0 => Some(listen),
-            _ => {
-                self.bad(key, format!("is {text:?}; it must be {FORM}"));
-                None
-            }
+        self.parsed(key, FORM, |text| {
+            // `localhost` is 127.0.0.1 on every machine.
+            let address = text.replacen("localhost:", "127.0.0.1:", usize::from(text.starts_with("localhost:")));
+            address.parse::<SocketAddr>().ok().filter(|listen| listen.port() != 0)
+        })
+    }
+
+    /// Reads the addresses of a protocol's plain port and its TLS port.
+    pub fn ports(&mut self, key: &str, tls_key: &str) -> (Option<SocketAddr>, Option<SocketAddr>) {
+        let (listen, tls_listen) = (self.listen(key), self.listen(tls_key));
+        if tls_listen.is_some() && self.values.get("client_tls_cert").is_none() {
+            self.bad(tls_key, "needs a certificate: set client_tls_cert and client_tls_key");
         }
+        (listen, tls_listen)
     }
 
     /// Reads an address that is advertised to clients or members.
     pub fn address(&mut self, key: &str) -> Option<String> {
         let text = self.text(key, "host:port, such as node1.example.org:7601")?;
-        match address::check(text) {
-            Ok(()) => Some(text.to_owned()),
-            Err(why) => {
-                self.bad(key, format!("is {text:?}, which {why}"));
-                None
-            }
-        }
+        address::check(text).map_err(|why| self.bad(key, format!("is {text:?}, which {why}"))).ok()?;
+        Some(text.to_owned())
     }
 
     /// Reads the cluster's name.
     pub fn cluster(&mut self) -> Option<String> {
         const FORM: &str = "a name of 1 to 64 letters, digits, dots, dashes and underscores";
-        let name = self.text("cluster", FORM)?;
         let known = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
-        if name.len() > 64 || !name.bytes().all(known) {
-            self.bad("cluster", format!("is {name:?}; it must be {FORM}"));
-            return None;
-        }
-        Some(name.to_owned())
+        self.parsed("cluster", FORM, |name| (name.len() <= 64 && name.bytes().all(known)).then(|| name.to_owned()))
     }
 
     /// Reads a port's TLS files from `client_tls_…` or `peer_tls_…`. If any of those settings is
@@ -197,14 +197,11 @@ impl<'a> Reader<'a> {
 
     /// Reads the log format.
     pub fn log_format(&mut self) -> Option<LogFormat> {
-        match self.text("log_format", "\"text\" or \"json\"")? {
+        self.parsed("log_format", "\"text\" or \"json\"", |text| match text {
             text if is_one_of(text, &["text"]) => Some(LogFormat::Text),
             text if is_one_of(text, &["json"]) => Some(LogFormat::Json),
-            other => {
-                self.bad("log_format", format!("is {other:?}; it must be \"text\" or \"json\""));
-                None
-            }
-        }
+            _ => None,
+        })
     }
 
     /// Reads the log filter.
