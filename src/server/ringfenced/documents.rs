@@ -6,13 +6,9 @@ use std::{
     process::ExitCode,
 };
 
-use clap::{
-    Arg, ArgMatches, Command,
-    builder::{OsStringValueParser, TypedValueParser},
-    value_parser,
-};
+use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_complete::Shell;
-use ringfence_input::typed;
+use ringfence_server::config::path_arg;
 
 use crate::exit::CANNOT_START;
 
@@ -23,10 +19,7 @@ pub fn with_commands(command: Command) -> Command {
         .about("Print a completion script for a shell")
         .after_help("Examples:\n  ringfenced completions bash > /etc/bash_completion.d/ringfenced")
         .arg(shell.help("The shell to print the script for"));
-    let directory = Arg::new("directory")
-        .value_name("DIRECTORY")
-        .required(true)
-        .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)));
+    let directory = path_arg("directory", "DIRECTORY").required(true);
     let man_pages = Command::new("man-pages")
         .about("Write a man page for each command")
         .after_help("Examples:\n  ringfenced man-pages /usr/local/share/man/man1")

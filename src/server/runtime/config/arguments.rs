@@ -4,23 +4,24 @@
 use std::path::PathBuf;
 
 use clap::{
-    Arg, ArgMatches, Command,
+    Arg, ArgAction, ArgMatches, Command,
     builder::{OsStringValueParser, TypedValueParser},
 };
 use ringfence_input::typed;
 
-use super::{error::ConfigError, keys::KEYS, source::Values};
+use super::{
+    error::ConfigError,
+    keys::KEYS,
+    origin::Origin,
+    source::{Value, Values},
+};
 
 /// Maximum size of a configuration file. A larger file was surely named by mistake.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Defines the flag `--config`.
 pub fn config_arg() -> Arg {
-    Arg::new("config")
-        .long("config")
-        .value_name("FILE")
-        .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)))
-        .help("The configuration, a TOML file; - is standard input")
+    path_arg("config", "FILE").long("config").help("The configuration, a TOML file; - is standard input")
 }
 
 /// Adds a flag for each configuration key.
@@ -59,4 +60,38 @@ pub fn given(
     values.add_flags(|key| matches.get_one::<String>(key).cloned());
     values.clear(variable);
     Ok(values)
+}
+
+/// Makes this member the only founder, unless `members` or `join` is set.
+pub fn found_alone(values: &mut Values, origin: Origin) {
+    let word = |key: &str| match values.get(key) {
+        Some((Value::Word(word) | Value::Text(word) | Value::Number(word), _)) => word.clone(),
+        _ => String::new(),
+    };
+    if values.get("members").is_some() || values.get("join").is_some() {
+        return;
+    }
+    let host = if origin == Origin::Dev { "127.0.0.1" } else { "0.0.0.0" };
+    let or =
+        |address: String, listen: String| if address.is_empty() { listen.replace("0.0.0.0", host) } else { address };
+    let client = or(word("client_address"), word("client_listen"));
+    let peer = or(word("peer_address"), word("peer_listen"));
+    let node_id = word("node_id");
+    if [&client, &peer, &node_id].iter().any(|word| word.is_empty()) {
+        // Leave `members` unset, so that validation reports the missing key rather than a malformed
+        // list.
+        return;
+    }
+    values.set("members", Value::Word(format!("{node_id}={client}/{peer}")), origin);
+}
+
+/// A flag without a value.
+pub fn switch(name: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue)
+}
+
+/// An argument that names a file or a directory.
+pub fn path_arg(name: &'static str, form: &'static str) -> Arg {
+    let parser = OsStringValueParser::new().try_map(|path| typed::file(&path));
+    Arg::new(name).value_name(form).value_parser(parser)
 }

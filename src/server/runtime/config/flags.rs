@@ -2,11 +2,11 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use clap::{Arg, ArgAction, ArgMatches, Command, builder::styling::Styles};
+use clap::{ArgMatches, Command, builder::styling::Styles};
 
 use super::{
     ConfigError, Settings,
-    arguments::{config_arg, given, with_keys},
+    arguments::{config_arg, found_alone, given, switch, with_keys},
     dev_data::DevData,
     free_ports,
     keys::KEYS,
@@ -50,25 +50,16 @@ pub fn command() -> Command {
         .subcommand(offline::check())
         .arg(config_arg())
         .arg(
-            Arg::new("dev")
-                .long("dev")
-                .action(ArgAction::SetTrue)
+            switch("dev")
                 .conflicts_with("config")
                 .help("Run one member on 127.0.0.1:7601 with temporary data, for experiments"),
         )
         .arg(
-            Arg::new("stop-with-stdin")
-                .long("stop-with-stdin")
-                .action(ArgAction::SetTrue)
+            switch("stop-with-stdin")
                 .conflicts_with("config")
                 .help("Stop when standard input ends, so that the server can't outlive the test that started it"),
         )
-        .arg(
-            Arg::new("check-config")
-                .long("check-config")
-                .action(ArgAction::SetTrue)
-                .help("Check the configuration, print the effective settings, and exit"),
-        );
+        .arg(switch("check-config").help("Check the configuration, print the effective settings, and exit"));
     with_keys(command)
 }
 
@@ -111,7 +102,7 @@ pub fn load(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> 
             values.set("data_dir", Value::Word(directory.path().display().to_string()), Origin::Dev);
             temporary = Some(directory);
         }
-        found_alone(&mut values);
+        found_alone(&mut values, Origin::Dev);
     }
     let mut settings = Settings::from_values(&values)?;
     settings.first_revision = dev.then(revision_of_now);
@@ -144,20 +135,4 @@ fn add_dev(values: &mut Values) -> Result<(), ConfigError> {
         values.set(key, Value::Word(word), Origin::Dev);
     }
     Ok(())
-}
-
-/// Makes a `--dev` member the only founder of its cluster, using the member's configured addresses.
-fn found_alone(values: &mut Values) {
-    let word = |key: &str| match values.get(key) {
-        Some((Value::Word(word), _)) => word.clone(),
-        _ => String::new(),
-    };
-    if values.get("members").is_some() || values.get("join").is_some() {
-        return;
-    }
-    let or = |address: String, listen: String| if address.is_empty() { listen } else { address };
-    let client = or(word("client_address"), word("client_listen").replace("0.0.0.0", "127.0.0.1"));
-    let peer = or(word("peer_address"), word("peer_listen").replace("0.0.0.0", "127.0.0.1"));
-    let members = format!("{}={client}/{peer}", word("node_id"));
-    values.set("members", Value::Word(members), Origin::Dev);
 }

@@ -31,6 +31,7 @@ mod tests;
 mod tls;
 mod zookeeper;
 
+pub use arguments::path_arg;
 pub use error::ConfigError;
 pub use log_format::LogFormat;
 pub use origin::Origin;

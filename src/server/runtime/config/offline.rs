@@ -2,20 +2,17 @@
 
 use std::path::PathBuf;
 
-use clap::{
-    Arg, ArgAction, ArgMatches, Command,
-    builder::{OsStringValueParser, TypedValueParser},
-};
+use clap::{Arg, ArgMatches, Command};
 use ringfence_input::typed;
 #[cfg(not(madsim))]
 pub use ringfence_raft::restore::REVISION_JUMP;
 
 use super::{
     ConfigError, Settings,
-    arguments::{self, config_arg, with_keys},
+    arguments::{self, config_arg, path_arg, switch, with_keys},
     keys::KEYS,
     origin::Origin,
-    source::{Value, Values},
+    source::Values,
 };
 
 /// The minimum number of revisions that a restore skips: about a minute's worth at 20 000 changes a
@@ -88,10 +85,8 @@ pub fn restore() -> Command {
         .about("Make a member of a new cluster from a backup or a data directory")
         .after_help(AFTER_RESTORE)
         .arg(
-            Arg::new("file")
+            path_arg("file", "FILE")
                 .required(true)
-                .value_name("FILE")
-                .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)))
                 .help("A file from `ringfence backup` or `etcdctl snapshot save`, - for standard input, or a stopped member's data directory"),
         )
         .arg(config_arg())
@@ -118,13 +113,7 @@ pub fn check() -> Command {
     Command::new("check")
         .about("Check a member's data directory for damage, without changing it")
         .after_help(AFTER_CHECK)
-        .arg(
-            Arg::new("directory")
-                .required(true)
-                .value_name("DATA_DIR")
-                .value_parser(OsStringValueParser::new().try_map(|name| typed::file(&name)))
-                .help("The directory that data_dir names"),
-        )
+        .arg(path_arg("directory", "DATA_DIR").required(true).help("The directory that data_dir names"))
         .arg(json())
         .arg(
             Arg::new(COPIES)
@@ -143,7 +132,7 @@ fn revision_jump(text: &str) -> Result<u64, String> {
 }
 
 fn json() -> Arg {
-    Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print one JSON object")
+    switch("json").help("Print one JSON object")
 }
 
 /// Returns the given values without the TLS keys. These commands open no connections, and may be
@@ -181,7 +170,7 @@ pub fn load_readdress(
 /// See [`ConfigError`].
 pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<String>) -> Result<Settings, ConfigError> {
     let mut values = without_tls(matches, variable)?;
-    found_alone(&mut values);
+    arguments::found_alone(&mut values, Origin::Default);
     let settings = Settings::from_values(&values)?;
     if !settings.node.found_without.is_empty() {
         return Err(ConfigError::new(
@@ -190,25 +179,4 @@ pub fn load_restore(matches: &ArgMatches, variable: impl Fn(&str) -> Option<Stri
         ));
     }
     Ok(settings)
-}
-
-/// Makes this member the only founder, unless `members` or `join` is set.
-fn found_alone(values: &mut Values) {
-    let word = |key: &str| match values.get(key) {
-        Some((Value::Word(word) | Value::Text(word) | Value::Number(word), _)) => word.clone(),
-        _ => String::new(),
-    };
-    if values.get("members").is_some() || values.get("join").is_some() {
-        return;
-    }
-    let or = |address: String, listen: String| if address.is_empty() { listen } else { address };
-    let client = or(word("client_address"), word("client_listen"));
-    let peer = or(word("peer_address"), word("peer_listen"));
-    let node_id = word("node_id");
-    if [&client, &peer, &node_id].iter().any(|word| word.is_empty()) {
-        // Leave `members` unset, so that validation reports the missing key rather than a malformed
-        // list.
-        return;
-    }
-    values.set("members", Value::Word(format!("{node_id}={client}/{peer}")), Origin::Default);
 }
