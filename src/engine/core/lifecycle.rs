@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 
-use imbl::OrdSet;
-
 use crate::check::check_limit;
 use crate::command::{OpenSession, Revision, SessionId, SessionKind};
 use crate::limits::SESSIONS_MAX;
 use crate::outcome::Reply;
 use crate::refusal::Refusal;
-use crate::retry::Retries;
 use crate::sessions::Session;
 use crate::step::Step;
 
@@ -28,7 +25,7 @@ impl Step<'_> {
     /// retry. A retry renews the session, because the client measures the TTL from the time at
     /// which it sent its last attempt.
     pub fn open_session(&mut self, opened: &OpenSession) -> Result<Reply, Refusal> {
-        let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, connection } = *opened;
+        let OpenSession { id, ttl_ms, ref owner, ref principal, kind, ref password, .. } = *opened;
         let clock_ms = self.state.clock_ms;
         if let Some(session) = self.state.sessions.get(id) {
             let alike = (session.ttl_ms, &*session.owner, &*session.principal, session.kind, &*session.password)
@@ -42,19 +39,7 @@ impl Step<'_> {
             return Ok(Reply::SessionOpened { id, ttl_ms });
         }
         check_limit("sessions", self.state.sessions.len() + 1, SESSIONS_MAX)?;
-        let session = Session {
-            owner: Arc::from(owner.as_str()),
-            ttl_ms,
-            deadline_ms: clock_ms.saturating_add(ttl_ms),
-            opened_wall_ms: self.wall_ms,
-            keys: OrdSet::new(),
-            retries: Retries::default(),
-            principal: Arc::from(principal.as_str()),
-            kind,
-            password: Arc::from(&password[..]),
-            connection,
-        };
-        self.state.sessions.insert(id, session);
+        self.state.sessions.insert(id, Session::new(opened, clock_ms.saturating_add(ttl_ms), self.wall_ms));
         self.digest.tag(tag::OPEN).number(id.0).number(ttl_ms).bytes(owner.as_bytes());
         self.digest.opened(opened);
         Ok(Reply::SessionOpened { id, ttl_ms })

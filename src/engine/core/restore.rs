@@ -166,18 +166,8 @@ impl Restoring {
         if self.state.sessions.get(id).is_some() {
             return Err(format!("session {id} is there twice"));
         }
-        let session = sessions::Session {
-            owner: Arc::from(opened.owner),
-            ttl_ms,
-            deadline_ms,
-            opened_wall_ms,
-            keys: imbl::OrdSet::new(),
-            retries: Retries::up_to(sequence),
-            principal: Arc::from(opened.principal),
-            kind,
-            password: Arc::from(&opened.password[..]),
-            connection,
-        };
+        let mut session = sessions::Session::new(&opened, deadline_ms, opened_wall_ms);
+        session.retries = Retries::up_to(sequence);
         self.state.sessions.insert(id, session);
         Ok(())
     }
@@ -209,9 +199,8 @@ impl Restoring {
 
     fn permits(&mut self, record: Permits) -> Result<(), String> {
         let Permits { name, permits, owners } = record;
-        let set = Command::SetPermits { name, permits };
+        let set = Command::SetPermits { name: name.clone(), permits };
         set.check(self.state.level).map_err(|refusal| format!("permits: {refusal}"))?;
-        let Command::SetPermits { name, .. } = set else { return Ok(()) };
         if permits == 0 || self.state.queues.set_permits_of(&name).is_some() {
             return Err(format!("permits of {} are zero, or there twice", readable(&name)));
         }

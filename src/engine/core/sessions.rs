@@ -13,7 +13,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::{OrdMap, OrdSet};
 
-use crate::command::{SessionId, SessionKind};
+use crate::command::{OpenSession, SessionId, SessionKind};
 use crate::levels::LEVEL_TREE;
 use crate::refusal::Refusal;
 use crate::retry::{FirstReply, Retries};
@@ -58,6 +58,22 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Creates a session without keys or remembered replies.
+    pub fn new(opened: &OpenSession, deadline_ms: u64, opened_wall_ms: u64) -> Self {
+        Self {
+            owner: Arc::from(opened.owner.as_str()),
+            ttl_ms: opened.ttl_ms,
+            deadline_ms,
+            opened_wall_ms,
+            keys: OrdSet::new(),
+            retries: Retries::default(),
+            principal: Arc::from(opened.principal.as_str()),
+            kind: opened.kind,
+            password: Arc::from(&opened.password[..]),
+            connection: opened.connection,
+        }
+    }
+
     /// Whether the session caches only the replies from its most recent log entry. That suffices
     /// for an attached session, whose connection has only one batch of writes in flight.
     pub fn keeps_last_entry(&self, level: u32) -> bool {

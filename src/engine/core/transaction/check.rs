@@ -173,14 +173,8 @@ fn check_distinct(list: &[Op]) -> Result<(), Refusal> {
         })
         .collect();
     spans.sort_by(|one, other| one.start.cmp(&other.start));
-    for pair in spans.windows(2) {
-        if let [one, next] = pair
-            && one.contains(&next.start)
-        {
-            return Err(duplicate(&next.start));
-        }
-    }
-    Ok(())
+    let overlap = spans.windows(2).find(|pair| pair[0].contains(&pair[1].start));
+    overlap.map_or(Ok(()), |pair| Err(duplicate(&pair[1].start)))
 }
 
 /// The keys written by operations that may run together, collected to find conflicts.
