@@ -10,7 +10,7 @@
 //! - [`streams`], `access` and [`members`] serve one caller's requests about watches, held locks,
 //!   users and members.
 //! - `attached` serves renewals and reads for sessions that belong to a connection.
-//! - `connections`, `session_pool` and `fresh_clock` give the Redis protocol its logins, request
+//! - `access`, `session_pool` and `fresh_clock` give the Redis protocol its logins, request
 //!   ids and current time.
 //! - `write_path` runs the steps of every write: count → check → admit → propose → retry → audit.
 //! - [`service`] defines the calls that a caller can make, and runs the steps of a read.
@@ -41,7 +41,6 @@ pub mod alarms;
 mod attached;
 pub mod audit;
 pub mod authorization;
-mod connections;
 pub mod errors;
 pub mod forwarded;
 mod fresh_clock;
