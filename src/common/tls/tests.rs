@@ -56,14 +56,15 @@ impl Files {
         params.extended_key_usages = usages.to_vec();
         let pair = KeyPair::generate().unwrap();
         let signed = params.signed_by(&pair, &self.issuer).unwrap();
-        let (cert, key) = (self.path(&format!("{name}.pem")), self.path(&format!("{name}.key")));
-        fs::write(&cert, signed.pem()).unwrap();
-        fs::write(&key, pair.serialize_pem()).unwrap();
-        Group {
-            identity: Some((Source::File(cert), Source::File(key))),
-            ca: Some(Source::File(self.path("ca.pem"))),
-            member: None,
-        }
+        let (cert, key) = (format!("{name}.pem"), format!("{name}.key"));
+        fs::write(self.path(&cert), signed.pem()).unwrap();
+        fs::write(self.path(&key), pair.serialize_pem()).unwrap();
+        self.group(&cert, &key, "ca.pem")
+    }
+
+    fn group(&self, cert: &str, key: &str, ca: &str) -> Group {
+        let [cert, key, ca] = [cert, key, ca].map(|name| Source::File(self.path(name)));
+        Group { identity: Some((cert, key)), ca: Some(ca), member: None }
     }
 
     fn good(&self, name: &str) -> Group {
@@ -90,11 +91,7 @@ fn valid_files_pass_and_errors_name_the_bad_file() {
     assert!(error_of(&early).contains("is not valid before 3000-01-01T00:00:00Z"), "{}", error_of(&early));
 
     let other = files.good("other");
-    let with = |cert: &str, key: &str, ca: &str| Group {
-        identity: Some((Source::File(files.path(cert)), Source::File(files.path(key)))),
-        ca: Some(Source::File(files.path(ca))),
-        member: None,
-    };
+    let with = |cert: &str, key: &str, ca: &str| files.group(cert, key, ca);
     assert_eq!(other.check(), Ok(()));
     assert!(matches!(with("node.pem", "other.key", "ca.pem").check(), Err(TlsError::Mismatch { .. })));
     assert!(error_of(&with("nowhere.pem", "node.key", "ca.pem")).contains("nowhere.pem can't be read: No such file"));

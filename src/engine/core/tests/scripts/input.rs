@@ -314,7 +314,7 @@ pub fn ask(state: &State, name: &str, args: &mut Words<'_>) -> Parsed<Option<Str
         }
         "read-txn" => {
             let query = ReadTxn(txn(args)?);
-            state.read(&query).map(|reply| output::read_txn(&query, &reply))
+            state.read(&query).map(|reply| output::txn(&query.0, &reply))
         }
         "may" => {
             let (principal, rights) = (word(args)?.to_owned(), rights(word(args)?));

@@ -59,7 +59,7 @@ impl Runner {
             return Err("the restored state gives other records".into());
         }
         self.state = restored;
-        Ok(records::records(&records))
+        Ok(records.iter().map(|record| records::line(record) + "\n").collect())
     }
 }
 

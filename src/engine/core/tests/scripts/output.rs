@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ringfence_core::access::{AccessAnswer, AllowedAnswer, Role, Rule, User};
 use ringfence_core::query::{
-    HistoryAnswer, OwnerAnswer, QueueAnswer, QueueSummary, Range, RangeAnswer, ReadTxn, SessionView, StatsAnswer,
+    HistoryAnswer, OwnerAnswer, QueueAnswer, QueueSummary, Range, RangeAnswer, SessionView, StatsAnswer,
 };
 use ringfence_core::{
     Change, ClaimView, Command, Entry, EventKind, Grant, KeyVersion, Mode, Op, OpReply, Outcome, Refusal, Reply,
@@ -63,7 +63,10 @@ fn variant(refusal: &Refusal) -> String {
 
 fn reply_lines(out: &mut String, command: &Command, reply: &Reply) {
     match reply {
-        Reply::Txn(reply) => txn_lines(out, command, reply),
+        Reply::Txn(reply) => {
+            let Command::Txn(asked) = command else { return };
+            out.push_str(&txn(asked, reply));
+        }
         Reply::Tree(reply) => line(out, &crate::tree::reply(reply)),
         Reply::Compacted => line(out, "compacted"),
         Reply::SessionOpened { id, ttl_ms } => line(out, &format!("session {} is open, TTL {ttl_ms} ms", id.0)),
@@ -88,62 +91,41 @@ fn reply_lines(out: &mut String, command: &Command, reply: &Reply) {
     }
 }
 
-fn txn_lines(out: &mut String, command: &Command, reply: &TxnReply) {
-    if let Command::Txn(txn) = command {
-        txn_reply(out, txn, reply);
-    }
-}
-
-pub fn txn_reply(out: &mut String, txn: &Txn, reply: &TxnReply) {
+pub fn txn(txn: &Txn, reply: &TxnReply) -> String {
+    let mut out = String::new();
     let single = txn.compare.is_empty() && txn.then.len() == 1;
     let mut indent = "";
     if !single {
         let branch = if reply.succeeded { "then" } else { "else" };
-        line(out, &format!("{branch}, revision {}", reply.revision));
+        line(&mut out, &format!("{branch}, revision {}", reply.revision));
         indent = "  ";
     }
     let ops = if reply.succeeded { &txn.then } else { &txn.otherwise };
     for (op, result) in ops.iter().zip(&reply.results) {
         for result in op_result(op, result, reply.revision).lines() {
-            line(out, &format!("{indent}{result}"));
+            line(&mut out, &format!("{indent}{result}"));
         }
     }
-}
-
-pub fn read_txn(ReadTxn(txn): &ReadTxn, reply: &TxnReply) -> String {
-    let mut out = String::new();
-    txn_reply(&mut out, txn, reply);
     out
 }
 
 fn op_result(op: &Op, result: &OpReply, revision: u64) -> String {
-    match result {
-        OpReply::Put { key, .. } if matches!(op, Op::End(_)) => {
+    match (op, result) {
+        (Op::End(_), OpReply::Put { key, .. }) => {
             format!("set the end of {}; the revision is {revision}", text(key))
         }
-        OpReply::Put { key, prev } => {
+        (_, OpReply::Put { key, prev }) => {
             let was = prev.as_ref().map_or(String::new(), |prev| format!(", was {}", key_line(prev)));
             format!("put {} in revision {revision}{was}", text(key))
         }
-        OpReply::Delete { deleted, prev } => {
+        (_, OpReply::Delete { deleted, prev }) => {
             let mut out = format!("deleted {deleted}, revision {revision}\n");
             prev.iter().for_each(|prev| line(&mut out, &format!("  was {}", key_line(prev))));
             out
         }
-        OpReply::Range(answer) => {
-            let Op::Range(query) = op else {
-                return String::new();
-            };
-            range(query, answer)
-        }
-        OpReply::Txn(reply) => {
-            let Op::Txn(txn) = op else {
-                return String::new();
-            };
-            let mut out = String::new();
-            txn_reply(&mut out, txn, reply);
-            out
-        }
+        (Op::Range(query), OpReply::Range(answer)) => range(query, answer),
+        (Op::Txn(inner), OpReply::Txn(reply)) => txn(inner, reply),
+        _ => String::new(),
     }
 }
 

@@ -2,17 +2,9 @@
 
 use ringfence_core::snapshot::Record;
 
-use crate::output::{self, bond, guard, line, text};
+use crate::output::{self, bond, guard, text};
 
-pub fn records(records: &[Record]) -> String {
-    let mut out = String::new();
-    for record in records {
-        line(&mut out, &record_line(record));
-    }
-    out
-}
-
-fn record_line(record: &Record) -> String {
+pub fn line(record: &Record) -> String {
     match record {
         Record::Header(header) => {
             let rules = match (header.rules, header.enforced) {
