@@ -62,7 +62,8 @@ pub fn given(
     Ok(values)
 }
 
-/// Makes this member the only founder, unless `members` or `join` is set.
+/// Makes this member the only founder, unless `members` or `join` is set. With `--dev`, a
+/// member that listens on all interfaces advertises the loopback address.
 pub fn found_alone(values: &mut Values, origin: Origin) {
     let word = |key: &str| match values.get(key) {
         Some((Value::Word(word) | Value::Text(word) | Value::Number(word), _)) => word.clone(),

@@ -1,4 +1,4 @@
-//! Parses a script's line into a request or a query.
+//! Parses a script's line into requests, or answers its query.
 
 use std::error::Error;
 
@@ -17,7 +17,7 @@ use ringfence_core::{
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
 use crate::{output, tree};
 
-/// Repeats a request `count` times. Requests that open sessions get consecutive ids.
+/// Parses a request, and repeats it `count` times. Sessions that it opens get consecutive ids.
 pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let id = args.take_key("request").map(request_id).transpose()?;
     let by = args.take_key("by").map(caller).transpose()?;
