@@ -66,7 +66,7 @@ where
         Poll::Pending if asked.swap(false, Ordering::Relaxed) => Poll::Ready(Some(Sent::default())),
         polled => polled,
     });
-    answers.map(Ok).forward(writing).await
+    answers.map(Ok).forward(writing).await.map_err(Status::from)
 }
 
 /// The incoming messages of a link, without its pings. The stream always ends with an error.
@@ -81,7 +81,7 @@ impl<W: Wire, Incoming: Message + Default, Sent> Stream for Asked<W, Incoming, S
     type Item = Result<Incoming, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
-        while let Poll::Ready(message) = self.messages.poll_next_unpin(context) {
+        while let Poll::Ready(message) = self.messages.poll_next_unpin(context).map_err(Status::from) {
             if let Some(silence) = &mut self.silence {
                 silence.heard = true;
             }

@@ -56,7 +56,7 @@ where
             match messages.poll_next_unpin(context) {
                 Poll::Ready(Some(message)) => wire.as_mut().start_send(message)?,
                 Poll::Ready(None) => self.messages = None,
-                Poll::Pending => return wire.poll_flush(context),
+                Poll::Pending => return wire.poll_flush(context).map_err(Status::from),
             }
         }
         if !self.closed {
@@ -80,6 +80,6 @@ where
         if let Poll::Ready(Err(status)) = self.poll_send(context) {
             return Poll::Ready(Some(Err(status)));
         }
-        self.wire.poll_next_unpin(context)
+        self.wire.poll_next_unpin(context).map_err(Status::from)
     }
 }

@@ -1,17 +1,37 @@
 //! Framing: each protobuf message is prefixed with its length, as four big-endian bytes.
 
-use std::marker::PhantomData;
+use std::{io, marker::PhantomData};
 
 use bytes::{Buf, BufMut, BytesMut};
 use prost::Message;
 use tokio_util::codec::{Decoder, Encoder};
-use tonic::Status;
+use tonic::{Code, Status};
 
 /// Messages that are ready at the same time are batched into one write, up to about this size.
 pub(crate) const WRITE_BATCH_BYTES: usize = 8 << 10;
 /// The initial size of a link's read and write buffers. It is small, so that the buffers of
 /// thousands of links stay in the CPU's cache.
 pub(crate) const BUFFER_BYTES: usize = 1 << 10;
+
+/// Why a frame wasn't sent or received.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct FrameError(pub Status);
+
+/// tonic's own conversion would make a broken connection look like the other side's refusal. For
+/// example, it reports the abrupt end of a TLS connection as `OutOfRange`.
+impl From<io::Error> for FrameError {
+    fn from(error: io::Error) -> Self {
+        let code = if error.kind() == io::ErrorKind::TimedOut { Code::DeadlineExceeded } else { Code::Unavailable };
+        Self(Status::new(code, error.to_string()))
+    }
+}
+
+impl From<FrameError> for Status {
+    fn from(error: FrameError) -> Self {
+        error.0
+    }
+}
 
 /// The codec that encodes `Sent` messages and decodes `Incoming` ones.
 pub struct Frames<Sent, Incoming> {
@@ -36,30 +56,31 @@ impl<Sent, Incoming> Frames<Sent, Incoming> {
 }
 
 impl<Sent: Message, Incoming> Encoder<Sent> for Frames<Sent, Incoming> {
-    type Error = Status;
+    type Error = FrameError;
 
-    fn encode(&mut self, message: Sent, bytes: &mut BytesMut) -> Result<(), Status> {
+    fn encode(&mut self, message: Sent, bytes: &mut BytesMut) -> Result<(), FrameError> {
         let length = message.encoded_len();
         let stated = u32::try_from(length).ok().filter(|_| length <= self.bytes_max);
-        let stated = stated.ok_or_else(|| Status::out_of_range(format!("a message of {length} bytes is too long")))?;
+        let stated = stated
+            .ok_or_else(|| FrameError(Status::out_of_range(format!("a message of {length} bytes is too long"))))?;
         bytes.reserve(size_of::<u32>() + length);
         bytes.put_u32(stated);
-        message.encode(bytes).map_err(|error| Status::internal(error.to_string()))
+        message.encode(bytes).map_err(|error| FrameError(Status::internal(error.to_string())))
     }
 }
 
 impl<Sent, Incoming: Message + Default> Decoder for Frames<Sent, Incoming> {
     type Item = Incoming;
-    type Error = Status;
+    type Error = FrameError;
 
-    fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Incoming>, Status> {
+    fn decode(&mut self, bytes: &mut BytesMut) -> Result<Option<Incoming>, FrameError> {
         let Some(stated) = bytes.first_chunk().copied().map(u32::from_be_bytes) else {
             bytes.reserve(BUFFER_BYTES);
             return Ok(None);
         };
         let length = usize::try_from(stated).unwrap_or(usize::MAX);
         if length > self.bytes_max {
-            return Err(Status::out_of_range(format!("a frame of {length} bytes is too long")));
+            return Err(FrameError(Status::out_of_range(format!("a frame of {length} bytes is too long"))));
         }
         let whole = size_of::<u32>() + length;
         if bytes.len() < whole {
@@ -67,11 +88,8 @@ impl<Sent, Incoming: Message + Default> Decoder for Frames<Sent, Incoming> {
             return Ok(None);
         }
         #[cfg(madsim)]
-        ringfence_probes::plant!(FrameReadTwice if bytes.len() > whole && self.repeats() => return peek(&bytes[..whole]));
-        let mut frame = bytes.split_to(whole).freeze();
-        frame.advance(size_of::<u32>());
-        let message = Incoming::decode(frame).map_err(|error| Status::invalid_argument(error.to_string()))?;
-        Ok(Some(message))
+        ringfence_probes::plant!(FrameReadTwice if bytes.len() > whole && self.repeats() => return parse(&bytes[..whole]));
+        parse(bytes.split_to(whole).freeze())
     }
 }
 
@@ -84,8 +102,7 @@ impl<Sent, Incoming> Frames<Sent, Incoming> {
     }
 }
 
-/// For the planted bug: decodes a frame without consuming it.
-#[cfg(madsim)]
-fn peek<M: Message + Default>(frame: &[u8]) -> Result<Option<M>, Status> {
-    M::decode(&frame[size_of::<u32>()..]).map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
+fn parse<M: Message + Default>(mut frame: impl Buf) -> Result<Option<M>, FrameError> {
+    frame.advance(size_of::<u32>());
+    M::decode(frame).map(Some).map_err(|error| FrameError(Status::invalid_argument(error.to_string())))
 }

@@ -25,7 +25,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub use answered::{Asked, Rules, answer};
 pub use carried::{Carried, carry};
 pub use dial::{DialError, Port, dial};
-pub use frames::Frames;
+pub use frames::{FrameError, Frames};
 pub use socket::{TcpStream, bound_unread, watch_over};
 
 /// The ALPN name of all links.

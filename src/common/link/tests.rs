@@ -55,9 +55,9 @@ async fn frames_survive_any_split_of_the_byte_stream() {
 fn oversized_and_malformed_frames_are_refused() {
     let too_long = u32::try_from(BYTES_MAX).unwrap() + 1;
     let mut bytes = BytesMut::from(&too_long.to_be_bytes()[..]);
-    assert_eq!(Requests::new(BYTES_MAX).decode(&mut bytes).unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(Requests::new(BYTES_MAX).decode(&mut bytes).unwrap_err().0.code(), Code::OutOfRange);
     let mut bytes = BytesMut::from(&[0, 0, 0, 2, 0xff, 0xff][..]);
-    assert_eq!(Requests::new(BYTES_MAX).decode(&mut bytes).unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(Requests::new(BYTES_MAX).decode(&mut bytes).unwrap_err().0.code(), Code::InvalidArgument);
 
     let record = ringfence_proto::storage::LogRecord {
         payload: Some(ringfence_proto::storage::log_record::Payload::Entry(vec![0; BYTES_MAX].into())),
@@ -65,7 +65,7 @@ fn oversized_and_malformed_frames_are_refused() {
     };
     let large = pb::AppendRequest { records: vec![record], ..request(1) };
     let mut bytes = BytesMut::new();
-    assert_eq!(Requests::new(BYTES_MAX).encode(large, &mut bytes).unwrap_err().code(), Code::OutOfRange);
+    assert_eq!(Requests::new(BYTES_MAX).encode(large, &mut bytes).unwrap_err().0.code(), Code::OutOfRange);
     assert!(bytes.is_empty(), "nothing of it is sent");
 }
 

@@ -13,7 +13,7 @@ use ringfence_cluster::{
 };
 use ringfence_harness::{
     TestCluster, binaries,
-    cli::Cli,
+    cli::{Cli, next},
     tls,
     wait::{until, within},
 };
@@ -23,6 +23,19 @@ use tonic::{Code, Status, transport::Endpoint};
 
 pub async fn secured(nodes: usize) -> TestCluster {
     TestCluster::of(Cluster::builder().nodes(nodes).tls()).await
+}
+
+#[tokio::test]
+async fn a_watch_resumes_after_its_member_is_killed() {
+    let cluster = secured(1).await;
+    let cli = Cli::of(&cluster);
+    let (_watch, mut events) = cli.start(&["watch", "k", "--from", "1"]);
+    cli.text(&["kv", "put", "k", "before"]).await;
+    assert_eq!(next(&mut events).await["value"], "before");
+    cluster.kill([1]).await;
+    cluster.revive(1).await;
+    cli.text(&["kv", "put", "k", "after"]).await;
+    assert_eq!(next(&mut events).await["value"], "after");
 }
 
 #[tokio::test]

@@ -202,7 +202,7 @@ impl CallerEnd {
                     match Pin::new(&mut self.wire).start_send(ask) {
                         Ok(()) => drop(self.in_flight.insert(self.last, answers)),
                         // An oversized call fails without affecting the others.
-                        Err(status) => drop(answers.send(Err(status))),
+                        Err(error) => drop(answers.send(Err(error.into()))),
                     }
                 }
                 Poll::Ready(None) => return Poll::Ready(Ok(())),

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use futures::{FutureExt, Stream, StreamExt, future};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, future};
 use openraft_rt::AsyncRuntime;
 use ringfence_link::{Kind, Wire, preface, watch_over};
 use ringfence_listen::{Connection, limits::HANDSHAKE_TIMEOUT};
@@ -57,7 +57,7 @@ async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
     // End the stream of requests when the stream of answers is dropped. This must be explicit,
     // because openraft drives the two streams in separate tasks.
     let (_answering, given_up) = oneshot::channel();
-    let answers = service.answers_to(until(given_up, requests)).map(|answer| {
+    let answers = service.answers_to(until(given_up, requests.err_into::<tonic::Status>())).map(|answer| {
         use pb::link_answer::Answer;
         let answer = answer.map_or_else(|status| Answer::End(end(&status)), Answer::Response);
         Ok(pb::LinkAnswer { answer: Some(answer) })
