@@ -4,6 +4,7 @@ use ringfence_client::Error;
 
 const VERSIONS: &str = "compare `ringfence --version` with the versions in `ringfence cluster status`";
 const SESSIONS: &str = "`ringfence session list` shows the live sessions";
+const ROLES: &str = "`ringfence whoami` shows your user and roles; an admin can grant more";
 const OWNERS: &str = "`ringfence lock show NAME` shows its owners and waiters";
 
 /// Returns the hint for an error.
@@ -30,6 +31,7 @@ pub fn next_step(error: &Error) -> &'static str {
         Error::Compacted { .. } | Error::TooSlow { .. } => {
             "`ringfence watch PREFIX --snapshot` starts from the present state; read without --revision"
         }
+        Error::InvalidArgument { message } if message.contains("access rules") => ROLES,
         Error::InvalidArgument { .. } => "`ringfence help NOUN VERB` shows the valid values",
         Error::Refused { reason, message, .. } if reason == "INVALID_KEY" && message.contains("ZooKeeper's tree") => {
             "write the node with a ZooKeeper client, or use a key outside zk/"
@@ -49,7 +51,7 @@ fn after_refusal(reason: &str) -> Option<&'static str> {
         "BACKUPS_RUNNING" => "wait until a running backup has finished, or name another member with --endpoints",
         "BACKUP_TOO_SLOW" => "write the file to a faster disk, or nearer to the member",
         "DUPLICATE_KEY" => "write each key at most once in a list of operations",
-        "FORBIDDEN" => "`ringfence whoami` shows your user and roles; an admin can grant more",
+        "FORBIDDEN" => ROLES,
         "INVALID_ADDRESS" => "write HOST:PORT, as members and clients can reach it, for example 10.0.0.4:7601",
         "INVALID_ARGUMENT" => "`ringfence help NOUN VERB` shows the valid values",
         "INVALID_KEY" => "a key is 1 to 4096 bytes",
