@@ -48,7 +48,9 @@ const WAITERS: usize = 2100;
 
 #[tokio::test]
 async fn waits_do_not_hold_back_the_calls_that_end_them() {
-    let (cluster, Raw { channel, .. }) = TestCluster::single().await;
+    let cluster = TestCluster::start(1).await;
+    // The harness's channel has a timeout, which would end the waits on a busy machine.
+    let channel = Channel::from_shared(cluster.endpoints().remove(0)).unwrap().connect_lazy();
     let mut locks = LockClient::new(channel.clone());
     let mut leases = LeaseClient::new(channel);
     let lease = leases.lease_grant(LeaseGrantRequest { ttl: 600, id: 0 }).await.unwrap().into_inner().id;
