@@ -22,6 +22,9 @@ dev) binaries=$target/debug ;;
 *) binaries=$target/$profile ;;
 esac
 
+# Huge pages make rustc about 5 % faster.
+[[ ! -d /sys/kernel/mm/transparent_hugepage ]] || export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
+
 say() { printf '%s\n' "$*" >&2; }
 
 # step TITLE COMMAND…: says what is done, does it, and says how long it took. Fails as the command does.
