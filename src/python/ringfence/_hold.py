@@ -1,14 +1,16 @@
 """Holds a lock or session in a thread, and interrupts its block when it is lost."""
 
+import _thread
 import os
 import sys
 import threading
+import time
 from collections.abc import Sequence
 from typing import Any
 
 from ._base import BaseHold
 from ._engine import process, uses_greenlets, wait
-from ._interruption import is_safe
+from ._interruption import is_safe, on_ignored
 from ._native import Block, Interrupted
 from .errors import LockLostError, SessionLostError
 
@@ -20,6 +22,14 @@ def _shares_thread() -> bool:
     """True if an interruption could hit another greenlet or task."""
     asyncio = sys.modules.get("asyncio")
     return uses_greenlets() or getattr(asyncio, "_get_running_loop", lambda: None)() is not None
+
+
+def _repeat_interruptions() -> None:
+    """Interrupts this thread's lost blocks again."""
+    for hold, owner in _blocks.copy().items():
+        if owner == threading.get_ident() and hold._rearm():
+            # A destructor may run under any mutex, also one that `threading` needs.
+            _thread.start_new_thread(hold._interrupt_when_safe, ())
 
 
 class Hold(BaseHold, Block):
@@ -59,6 +69,10 @@ class Hold(BaseHold, Block):
         if self._record_end(outcome) and not self._try_interrupt():
             process().retry(self._try_interrupt)
 
+    def _interrupt_when_safe(self) -> None:
+        while not self._try_interrupt():
+            time.sleep(0.001)
+
     def _try_interrupt(self) -> bool:
         """Returns False if the block's thread is at a place where that isn't safe."""
         thread = self._doom()
@@ -69,6 +83,7 @@ class Hold(BaseHold, Block):
             return True
         if not is_safe(frame, offset, line):
             return False
+        on_ignored(Interrupted, _repeat_interruptions)
         if sent := self._interrupt_at(sys._current_frames, code, offset):
             process().wake(thread)
         return sent

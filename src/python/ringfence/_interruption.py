@@ -8,6 +8,7 @@ waits until the thread is somewhere else.
 import linecache
 import signal
 import sys
+from collections.abc import Callable
 from functools import lru_cache
 from types import CodeType, FrameType
 
@@ -36,11 +37,28 @@ _GUARDED_WAITS = {
 _SIGNALS = signal.valid_signals()
 
 
+def on_ignored(kind: type[BaseException], react: Callable[[], None]) -> None:
+    """Calls `react` in the thread in which Python ignores such an exception.
+
+    A destructor can begin after an exception was sent and before it is raised.
+    """
+    previous = sys.unraisablehook
+
+    def hook(ignored: "sys.UnraisableHookArgs") -> None:
+        if ignored.exc_type is kind:
+            react()
+        else:
+            previous(ignored)
+
+    if getattr(previous, "__code__", None) is not hook.__code__:
+        sys.unraisablehook = hook
+
+
 def is_safe(frame: FrameType, offset: int, line: int) -> bool:
     """True if an exception may be raised at this instruction of a thread's innermost frame."""
     code, module = frame.f_code, str(frame.f_globals.get("__name__"))
-    # Python ignores an exception in a destructor. One in a signal handler could prevent an exit.
-    if code.co_name == "__del__" or any(code is _handler_code(number) for number in _SIGNALS):
+    # An exception in a signal handler could prevent an exit.
+    if any(code is _handler_code(number) for number in _SIGNALS):
         return False
     if _is_in_critical_section(frame):
         return False
@@ -53,9 +71,11 @@ def is_safe(frame: FrameType, offset: int, line: int) -> bool:
 
 
 def _is_in_critical_section(frame: FrameType | None) -> bool:
-    """True where an exception could leave a fenced transaction open, or a test's server down."""
+    """True where an exception is ignored, or leaves a transaction open or a test's server down."""
     while frame:
         module = frame.f_globals.get("__name__")
+        if frame.f_code.co_name == "__del__" or module == __name__:
+            return True
         is_restart = frame.f_code.co_name in ("outage", "kill_leader")
         if module == "ringfence._fenced" or (module == "ringfence.testing" and is_restart):
             return True

@@ -84,6 +84,11 @@ impl Block {
         state.thread.filter(|_| !state.sent)
     }
 
+    /// Allows another interruption. Returns whether one was sent.
+    fn _rearm(&self) -> bool {
+        std::mem::take(&mut self.0.lock().sent)
+    }
+
     /// Raises `Interrupted` in the block's thread, if that thread is still at instruction `offset`
     /// of `code`. Nothing here releases the GIL, so the thread can't move on after the check.
     fn _interrupt_at(&self, frames: &Bound<'_, PyAny>, code: &Bound<'_, PyAny>, offset: i64) -> PyResult<bool> {

@@ -4,6 +4,8 @@ import asyncio
 import logging
 import queue
 import threading
+import time
+import weakref
 
 import pytest
 
@@ -130,6 +132,23 @@ def test_interruptions_leave_no_mutex_of_the_standard_library_locked(client, nam
         assert not jobs.mutex.locked()
         assert pool.submit(lambda: handler.lock.acquire(False) and not handler.release()).result()
     handler.close()
+
+
+def test_an_interruption_that_python_ignores_is_repeated(cluster, client, name, pool):
+    def callback(_):
+        pool.submit(revoke, cluster, name, lock.token)
+        while True:
+            time.sleep(0.01)
+
+    went_on, garbage = [], {"only the block refers to this"}
+    reference = weakref.ref(garbage, callback)
+    with pytest.raises(LockLostError), client.lock(name) as lock:
+        del garbage
+        for _ in range(2000):
+            time.sleep(0.01)
+        went_on.append(True)
+    assert reference() is None
+    assert not went_on
 
 
 def test_a_thread_that_only_waits_in_the_standard_library_is_interrupted(cluster, client, name):
