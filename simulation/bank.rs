@@ -37,6 +37,7 @@ impl Expected {
     pub fn scenario(&self) -> Option<&'static str> {
         match self.bug {
             Bug::CalledFounderFounds => Some("lone-founder"),
+            Bug::CandidateSkipsLargePing => Some("two-lose-large-messages"),
             Bug::ReplacedDiskVotes => Some("former-disk"),
             Bug::ReadersVoteNotCompared => Some("former-leader-of-three"),
             Bug::ReadersVoteKept | Bug::AnyFollowerConfirms => Some("former-leader-of-five"),
@@ -157,6 +158,7 @@ pub const EXPECTED: &[Expected] = expected! {
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
     LateHeartbeatDropped, Calm, false, ["progress"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
     LeaderNeverGivesWay, Calm, false, ["progress"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
+    CandidateSkipsLargePing, Calm, true, ["scenario"], "A member stands for election without testing whether its large messages pass.";
     ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
     EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";
     RedisOldClock, Redis, false, ["redis_linearizable", "redis_owners"], "A Redis command reads the state's clock without waiting for a new entry.";

@@ -66,6 +66,19 @@ pub(super) async fn large_messages(world: World) -> Result<(), String> {
     settle(&world).await.map(drop)
 }
 
+/// Drops the entries from the leader and from one follower of five, whose log stays as long as
+/// those of the other three.
+pub(super) async fn large_messages_of_two(world: World) -> Result<(), String> {
+    for round in 0..ROUNDS {
+        let (leader, all) = (settle(&world).await?, world.servers());
+        for from in [leader, leader % 5 + 1] {
+            all.iter().for_each(|to| world.drop_large(from, *to));
+        }
+        expect_service(&world, AFTER_LOST_ENTRIES).await.map_err(|why| format!("round {round}: {why}"))?;
+    }
+    settle(&world).await.map(drop)
+}
+
 /// Repairs the network, and returns the leader once all members serve.
 async fn settle(world: &World) -> Result<u64, String> {
     world.heal_network();

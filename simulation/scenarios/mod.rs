@@ -152,6 +152,12 @@ pub const ALL: &[Scenario] = &[
         plan: || default_timeouts(3),
         script: |world| Box::pin(lasting_faults::large_messages(world)),
     },
+    Scenario {
+        name: "two-lose-large-messages",
+        about: "the entries of two members of five are lost: the second doesn't follow the first as leader",
+        plan: || default_timeouts(5),
+        script: |world| Box::pin(lasting_faults::large_messages_of_two(world)),
+    },
 ];
 
 /// Finds a scenario by its name.

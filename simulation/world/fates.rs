@@ -90,7 +90,7 @@ pub(super) struct Net {
     /// Each server's delay in learning that a quorum has confirmed a linearizable read.
     pub(super) confirmations: BTreeMap<u64, Duration>,
     pub(super) cut: BTreeSet<(Machine, Machine)>,
-    /// The links that drop entries and snapshots, and pass all small messages.
+    /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
     /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
@@ -163,7 +163,8 @@ impl Net {
             if self.cut.contains(&(to, from)) {
                 return Fate::LoseAnswer;
             }
-        } else if self.narrow.contains(&(from, to)) {
+        }
+        if matches!(message.kind, "stream" | "snapshot" | "ping") && self.narrow.contains(&(from, to)) {
             return Fate::Hang;
         }
         let odds = if message.from == 0 { self.faults.clients } else { self.faults.servers };

@@ -233,6 +233,8 @@ bank! {
     LateHeartbeatDropped = "late-heartbeat-dropped",
     /// A leader that can't commit keeps sending heartbeats, so that no other is elected.
     LeaderNeverGivesWay = "leader-never-gives-way",
+    /// A member stands for election without testing whether its large messages pass.
+    CandidateSkipsLargePing = "candidate-skips-large-ping",
     /// A member's former disk votes again, although another disk has replaced it.
     ReplacedDiskVotes = "replaced-disk-votes",
     /// Each restored member serves as a cluster of its own, without asking the other members.

@@ -10,7 +10,7 @@ use madsim::task::NodeId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message {
     /// The kind: `append`, `stream` (appends in order), `vote`, `snapshot`, `transfer`, `forward`,
-    /// `knock`, `call`, or `reset` (which tells the server that a call was cancelled).
+    /// `ping`, `knock`, `call`, or `reset` (which tells the server that a call was cancelled).
     pub kind: &'static str,
     /// 1 if a server sends the message, 0 if a client does. This isn't an id: the sender is always
     /// the current madsim node.

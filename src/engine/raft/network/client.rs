@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, future::try_join};
 use openraft::{
     AnyError, OptionalSend,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
@@ -26,6 +26,7 @@ use super::{
     append, convert,
     forward::Forwarder,
     heartbeats::Heartbeats,
+    ping::passes_large,
     pool::{Lane, Pool},
     search::Search,
     snapshot::send_snapshot,
@@ -48,6 +49,10 @@ type RpcError = RPCError<TypeConfig>;
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 /// The longest backoff.
 const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+/// The reply timeouts for which a candidate whose large messages are lost lets others go first.
+/// In that time a stuck leader gives way, and the others elect.
+const HELD_BACK_TIMEOUTS: u32 = 5;
 
 /// How long the alarm stays raised after a follower has lost entries. This is long enough for an
 /// alert to reach an operator.
@@ -218,10 +223,40 @@ impl Link {
         answer.inspect(|answer| self.note_answer(answer)).map_err(|status| rpc_error(&status))
     }
 
+    /// Counts a granted pre-vote only once a large message has reached the voter, because a leader
+    /// whose entries are lost stops the cluster. If no better candidate wins meanwhile, it counts
+    /// after a delay: small entries may still pass.
+    async fn ask_pre_vote(
+        &self,
+        rpc: &VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(CandidateSkipsLargePing => return self.ask_vote(rpc, option, true).await);
+        let Network { pool, reply_timeout, .. } = &self.network;
+        let passed = Runtime::timeout(*reply_timeout * HELD_BACK_TIMEOUTS, async {
+            if !passes_large(pool, self.target, &self.address).await {
+                std::future::pending::<()>().await;
+            }
+        });
+        let granted = async {
+            match self.ask_vote(rpc, option, true).await {
+                Ok(answer) if answer.vote_granted => Ok(answer),
+                refusal => Err(refusal),
+            }
+        };
+        match try_join(granted, passed.map(Ok)).await {
+            Ok((answer, Ok(()))) => Ok(answer),
+            // The voter may follow a new leader by now.
+            Ok((_, Err(_))) => self.ask_vote(rpc, option, true).await,
+            Err(refusal) => refusal,
+        }
+    }
+
     async fn ask_vote(
         &self,
-        rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        rpc: &VoteRequest<TypeConfig>,
+        option: &RPCOption,
         pre: bool,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         // Don't request votes before this member takes part in Raft. Other founders rely on the
@@ -242,7 +277,7 @@ impl Link {
             disks: self.network.disks.all(),
         };
         let mut client = self.client(Lane::Urgent)?;
-        let answer = self.await_late(&option, ask!("vote", self.target, client.vote(request))).await?;
+        let answer = self.await_late(option, ask!("vote", self.target, client.vote(request))).await?;
         let disks = &self.network.disks;
         if !answer.missed_disks.is_empty() {
             disks.merge(&answer.missed_disks);
@@ -336,7 +371,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(rpc, option, false).await
+        self.ask_vote(&rpc, &option, false).await
     }
 
     async fn pre_vote(
@@ -344,7 +379,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        self.ask_vote(rpc, option, true).await
+        without_outer_timeout(self.ask_pre_vote(&rpc, &option)).await
     }
 
     async fn full_snapshot(

@@ -10,6 +10,7 @@
 //! - [`forward`] sends the requests that don't come from openraft.
 //! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
 //! - [`pool`] keeps the connections, `survey` measures them, and [`listen`] opens the port.
+//! - [`ping`] tests whether large messages pass.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
 //! - `link` implements links.
 //! - [`dead_leader`] detects a dead leader.
@@ -48,6 +49,7 @@ pub mod leader_watch;
 pub mod link;
 pub mod listen;
 pub mod peers;
+pub mod ping;
 pub mod pool;
 pub mod retry_limiter;
 pub mod search;

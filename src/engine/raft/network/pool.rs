@@ -60,7 +60,6 @@ pub enum Lane {
     /// Carries forwarded requests and status calls.
     Forward,
     /// Carries large pings, which block their connection if the network drops them.
-    #[cfg(not(madsim))]
     Survey,
 }
 

@@ -10,11 +10,12 @@ use std::{
 
 use futures::future::{join, join_all};
 use openraft_rt::AsyncRuntime;
-use ringfence_proto::{peer::PingRequest, v1::PeerLink};
+use ringfence_proto::v1::PeerLink;
 use ringfence_replica::Stopping;
 
 use super::{
     peers::Peers,
+    ping::{passes_large, ping},
     pool::{Lane, Pool},
 };
 use crate::{
@@ -24,8 +25,6 @@ use crate::{
 
 /// The pause between two rounds, and the timeout of each ping.
 const PAUSE: Duration = Duration::from_secs(3);
-/// Larger than a jumbo frame.
-const LARGE_BYTES: usize = 10_000;
 
 /// Runs until the member stops.
 pub async fn run(raft: Raft, pool: Pool, peers: Peers, stopping: Stopping) {
@@ -49,18 +48,17 @@ pub async fn run(raft: Raft, pool: Pool, peers: Peers, stopping: Stopping) {
 
 /// Returns `None` if the member doesn't answer.
 async fn measure(pool: &Pool, to: u64, address: &str) -> Option<PeerLink> {
-    let ping = |lane, bytes| async move {
-        let request = PingRequest { sender: Some(pool.sender(to)), padding: vec![0; bytes].into() };
+    let round_trip = || async move {
         let began = Instant::now();
-        Runtime::timeout(PAUSE, pool.client(address, lane).ok()?.ping(request)).await.ok()?.ok()?;
+        Runtime::timeout(PAUSE, ping(pool, to, address, Lane::Urgent, 0)).await.ok()?.ok()?;
         Some(began.elapsed())
     };
-    let first = ping(Lane::Urgent, 0).await?;
+    let first = round_trip().await?;
     let (urgent, forward) =
         (pool.call_client(address, Lane::Urgent).ok()?, pool.call_client(address, Lane::Forward).ok()?);
-    let (large, _) =
-        join(ping(Lane::Survey, LARGE_BYTES), join(urgent.call_link.open(), forward.call_link.open())).await;
+    let large = Runtime::timeout(PAUSE, passes_large(pool, to, address));
+    let (large, _) = join(large, join(urgent.call_link.open(), forward.call_link.open())).await;
     // The first ping may have had to connect.
-    let round_trip = ping(Lane::Urgent, 0).await?.min(first);
-    Some(PeerLink { to, round_trip_us: round_trip.as_micros().try_into().ok()?, drops_large: large.is_none() })
+    let round_trip = round_trip().await?.min(first);
+    Some(PeerLink { to, round_trip_us: round_trip.as_micros().try_into().ok()?, drops_large: !large.unwrap_or(false) })
 }

@@ -1,0 +1,25 @@
+//! Tests whether small and large messages reach a member.
+
+use ringfence_proto::peer::PingRequest;
+use tonic::{Code, Status};
+
+use super::pool::{Lane, Pool};
+
+/// Larger than a jumbo frame.
+const LARGE_BYTES: usize = 10_000;
+
+/// Sends a message of this size. The caller sets the timeout.
+///
+/// # Errors
+/// If the member doesn't answer.
+pub async fn ping(pool: &Pool, to: u64, address: &str, lane: Lane, bytes: usize) -> Result<(), Status> {
+    let request = PingRequest { sender: Some(pool.sender(to)), padding: vec![0; bytes].into() };
+    let mut client = pool.client(address, lane)?;
+    ask!("ping", to, client.ping(request)).await.map(drop)
+}
+
+/// Whether a message of several packets arrives. Assumes so for a member that doesn't know pings.
+pub async fn passes_large(pool: &Pool, to: u64, address: &str) -> bool {
+    let failure = ping(pool, to, address, Lane::Survey, LARGE_BYTES).await.err();
+    failure.is_none_or(|status| status.code() == Code::Unimplemented)
+}
