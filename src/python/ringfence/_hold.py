@@ -75,6 +75,7 @@ class Hold(BaseHold, Block):
 
     def _try_interrupt(self) -> bool:
         """Returns False if the block's thread is at a place where that isn't safe."""
+        on_ignored(Interrupted, _repeat_interruptions)
         thread = self._doom()
         if thread is None or (frame := sys._current_frames().get(thread)) is None:
             return True
@@ -83,7 +84,6 @@ class Hold(BaseHold, Block):
             return True
         if not is_safe(frame, offset, line):
             return False
-        on_ignored(Interrupted, _repeat_interruptions)
         if sent := self._interrupt_at(sys._current_frames, code, offset):
             process().wake(thread)
         return sent
