@@ -41,7 +41,13 @@ fn without_parameters(path: &str) -> String {
 }
 
 fn decoded(path: &str) -> String {
-    percent_decode_str(&path.replace("%u00", "%")).decode_utf8_lossy().into_owned()
+    let mut pieces = path.split("%u00");
+    let mut plain = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let is_escape = piece.as_bytes().get(..2).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
+        plain.extend([if is_escape { "%" } else { "%u00" }, piece]);
+    }
+    percent_decode_str(&plain).decode_utf8_lossy().into_owned()
 }
 
 fn as_windows(segment: &str) -> &str {
