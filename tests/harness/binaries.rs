@@ -82,7 +82,13 @@ fn build() {
         Some(name) => name,
     };
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // Cargo sets these for a test. ring's build script watches them, so passing them on would
+    // rebuild ring and every crate above it.
+    let for_tests = ["CARGO_PKG_", "CARGO_MANIFEST_", "OUT_DIR"];
+    let is_for_tests = |name: &str| for_tests.iter().any(|prefix| name.starts_with(prefix));
     let built = Command::new(cargo)
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| !name.to_str().is_some_and(is_for_tests)))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
         .args(["build", "--quiet", "--workspace", "--bins"])
         // Also select a test target. That enables the same features as a test build, so cargo
