@@ -52,15 +52,8 @@ fn records(engine: &DiskEngine) -> Vec<(u64, Bytes)> {
 
 /// Copies the directory in its current state, which is what a `kill -9` would leave behind.
 fn crashed(directory: &Path) -> TempDir {
-    fn copy(from: &Path, to: &Path) {
-        fs::create_dir_all(to).unwrap();
-        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
-            let (path, to) = (entry.path(), to.join(entry.file_name()));
-            if path.is_dir() { copy(&path, &to) } else { assert!(fs::copy(&path, &to).is_ok()) }
-        }
-    }
     let copied = scratch();
-    copy(directory, copied.path());
+    crate::tests::files::copy_directory(directory, copied.path());
     copied
 }
 

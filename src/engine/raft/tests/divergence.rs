@@ -1,11 +1,11 @@
 //! Tests members whose states differ, after a bug or a rolled-back disk.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, path::Path, time::Duration};
 
 use ringfence_consensus::{AlarmKind, Consensus as _, Membership as _};
 use ringfence_core::Entry;
 
-use super::harness::*;
+use super::{files::copy_directory, harness::*};
 
 /// Changes a node's state without a log entry, as a bug in `apply` would.
 fn corrupt(running: &Running, value: &'static str) {
@@ -23,7 +23,7 @@ async fn copy_a_follower(plan: &Plan, nodes: &mut Vec<Running>, to: &Path) -> u6
     let follower = nodes.remove((leader(nodes).await + 1) % nodes.len());
     let id = follower.node.status().id;
     kill(follower).await;
-    assert!(Command::new("cp").arg("-a").args([&plan.disks.directory(id), to]).status().unwrap().success());
+    copy_directory(&plan.disks.directory(id), to);
     nodes.push(plan.start(id).await);
     id
 }

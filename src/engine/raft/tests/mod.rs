@@ -6,6 +6,7 @@ mod conformance;
 mod connection_attempts;
 mod damage;
 mod divergence;
+pub(crate) mod files;
 mod free_space;
 mod golden;
 mod golden_levels;
