@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt, process::Stdio, time::Duration};
 
 use ringfence_client::{Client, Op, Result, Txn};
-use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, wait::within};
+use ringfence_harness::{TestCluster, binaries, cli::printed, raw::text, skip, wait::within};
 use tokio::{process::Command, sync::mpsc};
 
 use super::lock_sets::{TTL, queue_has};
@@ -101,7 +101,12 @@ async fn the_shell_examples_run() {
     }
     let examples = examples("sh");
     assert_eq!(examples.len(), 8);
-    for example in examples {
+    // The README doesn't ask for curl.
+    let has_curl = Command::new("curl").arg("--version").output().await.is_ok();
+    if !has_curl {
+        skip("the HTTP examples need curl");
+    }
+    for example in examples.into_iter().filter(|example| has_curl || !example.contains("curl ")) {
         let mut command = Command::new("sh");
         command.args(["-c", &format!("exec {}", example.trim())]).current_dir(&place).env_clear();
         command.env("PATH", format!("{}:{}", place.path().display(), std::env::var("PATH").unwrap()));
