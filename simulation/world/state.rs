@@ -233,7 +233,8 @@ impl World {
         let Some(node) = node.and_then(|node| self.shared.handle.get_node(node)) else {
             panic!("there is no client machine {machine}");
         };
-        node.spawn(work)
+        // With a box, rustc doesn't compile madsim's task code again for each caller.
+        node.spawn(futures::FutureExt::boxed(work))
     }
 
     /// Runs `work` on a client's machine, and waits for it.

@@ -1,8 +1,8 @@
 //! Applies simulated network faults to messages.
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, pin::Pin, time::Duration};
 
-use madsim::{task::spawn, time::sleep};
+use madsim::{task::JoinHandle, time::sleep};
 
 use crate::hooks::{Fate, Happening, Message, ask, fate, happened};
 
@@ -37,11 +37,17 @@ where
         }
         Fate::Lose => lost,
         Fate::LoseAnswer => {
-            spawn(call());
+            let call = call();
+            spawn(async move { drop(call.await) });
             std::future::pending().await
         }
         Fate::Hang => std::future::pending().await,
     }
+}
+
+/// Boxes `work`, so that rustc doesn't compile madsim's task code again for each kind of message.
+fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    madsim::task::spawn(Box::pin(work) as Pin<Box<dyn Future<Output = T> + Send>>)
 }
 
 /// Applies faults to a message on an ordered stream. Sleeps for the message's delay, or forever if

@@ -91,7 +91,7 @@ impl AsyncRuntime for Runtime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        tokio::task::spawn(future)
+        ringfence_replica::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

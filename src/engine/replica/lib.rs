@@ -2,14 +2,16 @@
 //! revision.
 //!
 //! Only raft's state machine changes the [`Replica`], and any task may read it. Its [`Observer`]s
-//! see each entry once, in order. The crate also has two helpers that both raft and the service
-//! need: the server's [stop signal](Stopping), and [`blocking()`], which runs blocking work.
+//! see each entry once, in order. The crate also has the helpers that both raft and the service
+//! need: the server's [stop signal](Stopping), [`spawn()`] and [`blocking()`].
 
 mod blocking;
 mod replica;
+mod spawn;
 mod waits;
 
 pub use blocking::blocking;
 pub use replica::{Observer, Replica};
 pub use ringfence_stopping::Stopping;
+pub use spawn::spawn;
 pub use waits::Waits;

@@ -3,7 +3,6 @@
 #[cfg(not(madsim))]
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use ringfence_consensus::{Forwards, ProposeError, ReadIndexError};
 use ringfence_core::{Refusal, Reply, Request};
 #[cfg(not(madsim))]
@@ -52,7 +51,7 @@ impl Forwarded {
     }
 }
 
-#[async_trait]
+#[ringfence_async_impl::async_impl]
 impl Forwards for Forwarded {
     async fn propose(
         &self,

@@ -37,7 +37,7 @@ impl Handover {
         }
         tracing::warn!(to = id, "followers can't connect to this leader's peer port: it hands leadership over");
         let node = node.clone();
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             if let Err(error) = node.admin(Admin::TransferLeader { id }).await {
                 tracing::warn!(%error, "leadership isn't handed over");
             }

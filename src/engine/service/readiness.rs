@@ -96,7 +96,7 @@ impl Readiness {
         };
         let readiness = Self { inner: Arc::new(inner) };
         let inner = readiness.inner.clone();
-        tokio::spawn(async move { stopping.run(inner.catch_up(&reader)).await });
+        ringfence_replica::spawn(async move { stopping.run(inner.catch_up(&reader)).await });
         readiness
     }
 

@@ -272,7 +272,7 @@ impl Usage {
     pub fn follow(self: &Arc<Self>, replica: &Arc<Replica>, stopping: &Stopping) {
         replica.observe(self.clone());
         let (usage, replica, stopping) = (self.clone(), replica.clone(), stopping.clone());
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             loop {
                 let begun = Instant::now();
                 let (now, counted) = (replica.rules(), usage.0.lock().sections.as_ref().map(|sections| sections.rules));

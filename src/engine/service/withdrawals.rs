@@ -63,7 +63,7 @@ impl Withdrawals {
     /// Starts the background task. Call it inside the Tokio runtime.
     pub fn start(proposer: Proposer, stopping: Stopping) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             loop {
                 let next = tokio::select! {
                     biased;
@@ -71,7 +71,7 @@ impl Withdrawals {
                     () = stopping.wait() => None,
                 };
                 let Some(withdrawal) = next else { return };
-                tokio::spawn(withdraw(proposer.clone(), stopping.clone(), withdrawal));
+                ringfence_replica::spawn(withdraw(proposer.clone(), stopping.clone(), withdrawal));
             }
         });
         Self { sender }

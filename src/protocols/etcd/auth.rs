@@ -143,7 +143,7 @@ fn permission(rule: &Rule) -> Option<Permission> {
     Some(Permission { perm_type: kind.into(), key, range_end })
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl auth_server::Auth for Frontend {
     async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Reply<pb::AuthEnableResponse> {
         let service = self.service(&request)?;

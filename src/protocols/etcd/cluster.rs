@@ -47,7 +47,7 @@ fn refused(error: AdminError) -> Status {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl cluster_server::Cluster for Frontend {
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Reply<pb::MemberAddResponse> {
         self.service(&request)?;

@@ -33,7 +33,7 @@ const GROUPS_MAX: usize = 64;
 /// The page size for listing all leases.
 const PAGE: usize = 1000;
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl lease_server::Lease for Frontend {
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
         let service = self.service(&request)?;

@@ -14,7 +14,7 @@ use crate::{
     queue::{claim, status},
 };
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl lock_server::Lock for Frontend {
     async fn lock(&self, request: Request<pb::LockRequest>) -> Reply<pb::LockResponse> {
         let service = self.service(&request)?;

@@ -51,7 +51,7 @@ impl Frontend {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl access_server::Access for Frontend {
     async fn login(&self, request: Request<v1::AccessLoginRequest>) -> Reply<v1::AccessLoginResponse> {
         let v1::AccessLoginRequest { user, password, life_ms } = request.into_inner();

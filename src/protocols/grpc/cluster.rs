@@ -64,7 +64,7 @@ impl Cluster {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl cluster_server::Cluster for Cluster {
     type BackupStream = Chunks;
 

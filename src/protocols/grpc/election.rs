@@ -29,7 +29,7 @@ fn leader_response(answer: QueueAnswer, header: Header) -> v1::ElectionLeaderRes
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<v1::ElectionCampaignRequest>) -> Reply<v1::ElectionCampaignResponse> {
         let request = request.into_inner();

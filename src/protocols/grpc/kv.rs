@@ -21,7 +21,7 @@ use crate::{
     nodes,
 };
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl kv_server::Kv for Frontend {
     async fn range(&self, request: Request<v1::RangeRequest>) -> Reply<v1::RangeResponse> {
         let request = request.into_inner();

@@ -46,7 +46,7 @@ impl Frontend {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl lock_server::Lock for Frontend {
     async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         // Retry policies and proxies resend gRPC calls, so each call must enter the log.

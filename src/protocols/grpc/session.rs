@@ -33,7 +33,7 @@ const RENEW_BUFFER: usize = 16;
 
 type Renewal = Result<v1::SessionRenewResponse, Status>;
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl session_server::Session for Frontend {
     async fn open(&self, request: Request<v1::SessionOpenRequest>) -> Reply<v1::SessionOpenResponse> {
         let underway = underway(&request);

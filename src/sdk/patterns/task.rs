@@ -13,7 +13,8 @@ pub(crate) struct Task(JoinHandle<()>);
 
 impl Task {
     pub(crate) fn spawn(future: impl Future<Output = ()> + Send + 'static) -> Self {
-        Self(tokio::spawn(future))
+        // With a box, rustc doesn't compile tokio's task code again for each caller.
+        Self(tokio::spawn(futures::FutureExt::boxed(future)))
     }
 
     /// Waits for the task's end.

@@ -38,7 +38,9 @@ pub fn serve<const TLS: bool>(incoming: Incoming, backend: &Backend<'_>, closing
         if let Ok(connection) = connection {
             let service = callers.identify(None, connection.certificate_name().as_ref().map(|name| &*name.0), None);
             let open = open.clone();
-            tokio::spawn(ringfence_redis::serve(shared.clone(), service, connection, TLS).map(move |()| drop(open)));
+            ringfence_replica::spawn(
+                ringfence_redis::serve(shared.clone(), service, connection, TLS).map(move |()| drop(open)),
+            );
         }
         std::future::ready(())
     };

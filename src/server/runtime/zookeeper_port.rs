@@ -23,7 +23,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
             let subject = connection.certificate_subject();
             let certificate = subject.map(|subject| Certificate { subject, name: name.unwrap_or_default().to_owned() });
             let service = callers.identify(None, name, None);
-            tokio::spawn(ringfence_zookeeper::serve(
+            ringfence_replica::spawn(ringfence_zookeeper::serve(
                 frontend.clone(),
                 service,
                 connection,

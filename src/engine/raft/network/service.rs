@@ -174,7 +174,7 @@ impl PeerService {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl pb::peer_server::Peer for PeerService {
     type StreamAppendStream = AppendAnswers;
 

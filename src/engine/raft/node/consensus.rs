@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_trait::async_trait;
 use openraft::{
     ServerState,
     errors::{ClientWriteError, RaftError},
@@ -28,7 +27,7 @@ use crate::{
     types::Proposal,
 };
 
-#[async_trait]
+#[ringfence_async_impl::async_impl]
 impl Consensus for Node {
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
         if self.inner.stopping.is_stopping() || self.inner.failure.message().is_some() {
@@ -141,7 +140,7 @@ impl Consensus for Node {
     }
 }
 
-#[async_trait]
+#[ringfence_async_impl::async_impl]
 impl Membership for Node {
     fn status(&self) -> NodeStatus {
         let (alarms, leader) = (self.alarms(), self.leadership().leader);

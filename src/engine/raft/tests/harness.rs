@@ -47,7 +47,7 @@ impl FakeService {
     }
 }
 
-#[async_trait::async_trait]
+#[ringfence_async_impl::async_impl]
 impl Forwards for FakeService {
     async fn propose(
         &self,

@@ -136,7 +136,7 @@ impl Logins {
     fn remember(&self, mac: Mac, password: Arc<Password>) {
         let mut remembered = self.remembered.lock();
         if remembered.is_empty() {
-            tokio::spawn(forget(self.remembered.clone()));
+            ringfence_replica::spawn(forget(self.remembered.clone()));
         }
         if remembered.len() >= REMEMBERED_MAX
             && let Some(oldest) = remembered.iter().min_by_key(|(_, cached)| cached.since).map(|(mac, _)| *mac)

@@ -2,7 +2,6 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use async_trait::async_trait;
 use parking_lot::Mutex;
 use ringfence_consensus::{Consensus, ForwardError, Leadership, ProposeError, Proposed, ReadIndexError};
 use ringfence_core::{Entry, Refusal, Reply, Request};
@@ -33,7 +32,7 @@ pub struct Fake {
     pub read_rounds: Mutex<usize>,
 }
 
-#[async_trait]
+#[ringfence_async_impl::async_impl]
 impl Consensus for Fake {
     async fn propose(&self, entry: Entry) -> Result<Proposed, ProposeError> {
         self.proposal_permits.acquire().await.unwrap().forget();

@@ -112,12 +112,12 @@ impl Proposer {
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(node.clone());
         for kind in lanes::Kind::ALL {
-            tokio::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
+            ringfence_replica::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
         }
-        tokio::spawn(leader::run(self.inner.clone(), node));
-        tokio::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
+        ringfence_replica::spawn(leader::run(self.inner.clone(), node));
+        ringfence_replica::spawn(renewals::run(self.inner.clone(), self.renewals.clone()));
         let inner = self.inner.clone();
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             futures::future::select(pin!(inner.stopping.wait()), pin!(inner.pauses.watch())).await;
         });
     }

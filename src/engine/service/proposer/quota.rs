@@ -105,7 +105,7 @@ impl Admitted {
     /// be applied.
     pub fn outcome_unknown(self) {
         if let Some(reserved) = self.reserved {
-            tokio::spawn(async move {
+            ringfence_replica::spawn(async move {
                 sleep(PATIENCE).await;
                 drop(reserved);
             });

@@ -120,7 +120,7 @@ pub(super) async fn run(inner: Arc<Inner>, renewals: Arc<Renewals>) {
         left = Some(Instant::now());
         let pending = renewals.take();
         let inner = inner.clone();
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             renew(&inner, pending).await;
             drop(slot);
         });

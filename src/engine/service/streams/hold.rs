@@ -105,7 +105,7 @@ impl Drop for ConnectionSession {
             return;
         }
         let (service, id) = (self.service.clone(), self.id);
-        tokio::spawn(async move {
+        ringfence_replica::spawn(async move {
             // If closing fails, the session expires by itself.
             if let Err(error) = service.write(CloseSession(id), None).await {
                 tracing::debug!(%error, session = %id, "the session of a request wasn't closed");

@@ -23,7 +23,7 @@ use crate::{
     queue::{claim, status},
 };
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl election_server::Election for Frontend {
     async fn campaign(&self, request: Request<pb::CampaignRequest>) -> Reply<pb::CampaignResponse> {
         let service = self.service(&request)?;

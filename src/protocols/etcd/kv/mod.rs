@@ -70,7 +70,7 @@ pub async fn range(frontend: Frontend, request: Request<pb::RangeRequest>) -> Re
     Ok(response.map(|message| LargeMessage::new(message, is_counted)))
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl kv_server::Kv for Frontend {
     async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
         let service = self.service(&request)?;

@@ -25,7 +25,7 @@ use crate::{
 
 type Responses = BoxStream<'static, Result<pb::WatchResponse, Status>>;
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 

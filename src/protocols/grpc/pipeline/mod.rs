@@ -107,7 +107,7 @@ impl Pipeline {
     }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl pipeline_server::Pipeline for Pipeline {
     type OpenStream = Calls;
 

@@ -63,7 +63,7 @@ fn response(status: ServingStatus) -> HealthCheckResponse {
     HealthCheckResponse { status: status.into() }
 }
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl Health for Reports {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 

@@ -51,7 +51,7 @@ pub type Requests = BoxStream<'static, Result<v1::WatchRequest, Status>>;
 pub type Responses = BoxStream<'static, Sent>;
 type Sent = Result<v1::WatchResponse, Status>;
 
-#[tonic::async_trait]
+#[ringfence_async_impl::async_impl]
 impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfence_consensus::Leadership;
 use ringfence_raft::{BootstrapError, Ending, Node, NodeSettings};
-use ringfence_replica::{Replica, Stopping};
+use ringfence_replica::{Replica, Stopping, spawn};
 use ringfence_service::{
     Callers, Headers, Member, Service,
     account::{Account, AccountSlot},
@@ -241,10 +241,10 @@ impl Server {
         }
         let shared = Arc::new(node.clone());
         let (directory, history_bytes) = (settings.data_dir().cloned(), settings.history_bytes);
-        tokio::spawn(spilling::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
+        spawn(spilling::run(replica.clone(), shared.clone(), directory, history_bytes, stopping.clone()));
         proposer.start(shared.clone());
         let readiness = Readiness::begin(shared.clone(), replica.clone(), reader.clone(), stopping.clone());
-        tokio::spawn(bound.clone().follow(shared.clone(), stopping.clone()));
+        spawn(bound.clone().follow(shared.clone(), stopping.clone()));
         let bounds = Bounds::new(settings.most_each);
         let account = Account {
             node: shared.clone(),
@@ -260,7 +260,7 @@ impl Server {
             let (never_ran, first) = (settings.node.found_without.clone(), settings.first_revision);
             let raise =
                 levels::run(shared.clone(), replica.clone(), proposer.clone(), never_ran, first, stopping.clone());
-            tokio::spawn(raise);
+            spawn(raise);
         }
 
         let headers = Headers::new(settings.node.cluster, settings.node.id, shared, replica.clone());
@@ -268,7 +268,7 @@ impl Server {
         #[cfg(not(madsim))]
         let member = member.with_history(history.clone());
         #[cfg(not(madsim))]
-        tokio::spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
+        spawn(history::record(history, account.clone(), settings.data_dir().cloned(), stopping.clone()));
         let callers = Callers::new(
             member,
             bounds,
