@@ -22,8 +22,9 @@ dev) binaries=$target/debug ;;
 *) binaries=$target/$profile ;;
 esac
 
-# Huge pages make rustc about 5 % faster.
-[[ ! -d /sys/kernel/mm/transparent_hugepage ]] || export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
+# rustc takes fewer page faults if its allocator uses huge pages, and keeps freed memory.
+[[ ! -d /sys/kernel/mm/transparent_hugepage ]] ||
+    export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always,dirty_decay_ms:-1}
 
 say() { printf '%s\n' "$*" >&2; }
 
