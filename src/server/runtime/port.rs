@@ -95,10 +95,7 @@ impl Ports {
     /// Starts serving each protocol's port.
     pub fn serve(mut self, backend: &Backend<'_>) -> (Serving, Monitoring) {
         let closing = Stopping::new();
-        let tasks = self
-            .unserved
-            .drain(..)
-            .map(|(port, serve)| ringfence_replica::spawn(serve(port, backend, closing.clone())));
+        let tasks = self.unserved.drain(..).map(|(port, serve)| tokio::spawn(serve(port, backend, closing.clone())));
         (Serving { tasks: tasks.collect(), closing }, self.monitoring)
     }
 }

@@ -220,7 +220,7 @@ impl Reader {
             rounds.waiting.len() == 1
         };
         if start {
-            ringfence_replica::spawn(run(self.inner.clone()));
+            tokio::spawn(run(self.inner.clone()));
         }
         receiver.await.unwrap_or(Err(ReadError::Stopping))
     }
@@ -377,7 +377,7 @@ impl QuorumContact {
             !std::mem::replace(&mut listeners.running, true)
         };
         if start {
-            ringfence_replica::spawn(self.clone().run());
+            tokio::spawn(self.clone().run());
         }
         let _ = receiver.await;
     }
