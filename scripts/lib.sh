@@ -22,9 +22,12 @@ dev) binaries=$target/debug ;;
 *) binaries=$target/$profile ;;
 esac
 
-# rustc takes fewer page faults if its allocator uses huge pages, and keeps freed memory.
+# rustc takes fewer page faults if its allocator uses huge pages, and keeps freed memory. Only cargo
+# gets the setting, because it would also change the memory use of other programs, such as Redis.
+rustc_malloc=${MALLOC_CONF-}
 [[ ! -d /sys/kernel/mm/transparent_hugepage ]] ||
-    export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always,dirty_decay_ms:-1}
+    rustc_malloc=${MALLOC_CONF-thp:always,metadata_thp:always,dirty_decay_ms:-1}
+cargo() { MALLOC_CONF=$rustc_malloc command cargo "$@"; }
 
 say() { printf '%s\n' "$*" >&2; }
 
@@ -55,7 +58,7 @@ build_programs() {
     # scripts/test would build nearly everything again after scripts/demo.
     [[ $profile != dev ]] || targets+=(--test lint)
     # Yield to the simulation's build, which would otherwise end last, on one processor.
-    nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
+    MALLOC_CONF=$rustc_malloc nice cargo build --locked --workspace "${targets[@]}" --profile "$profile" "$@"
 }
 
 # Prints the directory of the programs on PATH, or fails if one of the three is missing.
