@@ -113,7 +113,11 @@ pub enum ClusterError {
         last: u16,
     },
     /// Another program uses a port that a node needs.
-    #[error("port {address} of node {id} is in use by another process")]
+    #[error(
+        "port {address} of node {id} is in use by another process; if that is a cluster in another directory, \
+         run `{tool} down` there",
+        tool = command_name()
+    )]
     PortInUse {
         /// The node.
         id: u64,

@@ -55,6 +55,11 @@ pub struct Place {
 }
 
 impl Place {
+    /// Whether a cluster was created here and not wiped. Its nodes needn't run.
+    pub fn has_nodes(&self) -> bool {
+        self.size() > 0
+    }
+
     /// Opens the existing cluster. A cluster that was never started has no nodes.
     ///
     /// # Errors
@@ -106,7 +111,7 @@ impl Place {
     /// # Errors
     /// If the file can't be written.
     pub fn note_programs(&self) -> Result<(), ClusterError> {
-        if self.size() == 0 {
+        if !self.has_nodes() {
             return Ok(());
         }
         let note = self.directory.join(PROGRAMS);
@@ -124,7 +129,7 @@ impl Place {
     /// # Errors
     /// If a process can't be ended or a file can't be deleted.
     pub async fn wipe(&self) -> Result<(), ClusterError> {
-        if self.size() > 0 {
+        if self.has_nodes() {
             self.open()?.kill_all().await?;
         }
         for id in (1..).take(self.size()) {

@@ -118,12 +118,23 @@ async fn main() -> ExitCode {
 
 async fn run(arguments: Arguments) -> Result<(), ClusterError> {
     let place = Place { directory: arguments.directory, configuration: arguments.configuration.map(resolve_for_user) };
+    let has_nodes = place.has_nodes();
+    if !has_nodes && !matches!(arguments.command, Task::Up { .. } | Task::Certs { .. }) {
+        warn_of_no_nodes(&place.directory);
+    }
     match arguments.command {
+        // Scripts clean up with these before they know whether a cluster exists.
+        Task::Down if !has_nodes => {}
+        Task::Wipe if !has_nodes => place.wipe().await?,
         Task::Up { nodes, free_ports, tls } => {
             let cluster = place.open_or_create(nodes.map(usize::from), free_ports.then_some(Ports::Auto), tls)?;
             Place::check_ports(&cluster)?;
             place.note_programs()?;
-            eprintln!("Starting {} nodes …", cluster.nodes().len());
+            match cluster.nodes().iter().filter(|node| node.condition() == Condition::Gone).count() {
+                0 => {}
+                1 => eprintln!("Starting 1 node …"),
+                stopped => eprintln!("Starting {stopped} nodes …"),
+            }
             cluster.start().await?;
             show(&cluster, false).await;
             print_environment(&cluster);
@@ -173,6 +184,13 @@ async fn run(arguments: Arguments) -> Result<(), ClusterError> {
         Task::Logs { node, lines, follow } => logs(place.open()?.node(node)?, lines, follow).await?,
     }
     Ok(())
+}
+
+/// Names the whole path, because the usual cause is a terminal in another directory.
+fn warn_of_no_nodes(directory: &Path) {
+    let whole = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
+    eprintln!("There are no nodes in {}; `{} up` starts three.", whole.display(), command_name());
+    eprintln!("If you started a cluster elsewhere, go there, or name its {DIRECTORY} with --directory.");
 }
 
 fn print_step(step: &Step, json: bool) {
@@ -235,9 +253,6 @@ fn for_shell(word: &str) -> String {
 
 /// Prints one line for each node.
 async fn show(cluster: &Cluster, json: bool) {
-    if cluster.nodes().is_empty() {
-        eprintln!("There are no nodes in {}; `{} up` starts three.", cluster.directory().display(), command_name());
-    }
     for node in cluster.nodes() {
         let condition = match node.condition() {
             Condition::Running => "running",

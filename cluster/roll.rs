@@ -103,6 +103,9 @@ async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
 }
 
 fn all_run(cluster: &Cluster) -> Result<(), String> {
+    if cluster.nodes().is_empty() {
+        return Err("there are no nodes".to_owned());
+    }
     let stopped = cluster.nodes().iter().find(|node| node.condition() != Condition::Running);
     stopped.map_or(Ok(()), |node| Err(format!("node {} doesn't run", node.id())))
 }

@@ -107,6 +107,22 @@ async fn each_subcommand_does_what_the_help_says() {
 }
 
 #[tokio::test]
+async fn a_command_in_the_wrong_directory_says_where_it_looked() {
+    let cluster = LocalCluster::new();
+    let whole = cluster.directory.path().canonicalize().unwrap().join("place");
+    let warning = format!("There are no nodes in {};", whole.display());
+    for command in ["down", "wipe", "status"] {
+        let output = cluster.run(&[command]).await;
+        assert!(output.status.success() && output.stdout.is_empty(), "{command}: {output:?}");
+        assert!(text(&output.stderr).contains(&warning), "{command}: {output:?}");
+    }
+    for command in ["kill", "pause", "resume", "restart", "logs"] {
+        cluster.fails(&[command, "1"], &warning).await;
+    }
+    cluster.fails(&["roll"], &warning).await;
+}
+
+#[tokio::test]
 async fn logs_are_shown_and_followed() {
     let cluster = LocalCluster::new();
     // With `--free-ports`, the configuration directory needn't exist. `scripts/bench` relies on
