@@ -102,20 +102,16 @@ async fn await_whole(cluster: &Cluster) -> Result<(), ClusterError> {
     }
 }
 
-fn all_run(cluster: &Cluster) -> Result<(), String> {
-    if cluster.nodes().is_empty() {
-        return Err("there are no nodes".to_owned());
-    }
+/// Returns the first node, if all nodes run.
+fn all_run(cluster: &Cluster) -> Result<&crate::Node, String> {
+    let first = cluster.nodes().first().ok_or("there are no nodes")?;
     let stopped = cluster.nodes().iter().find(|node| node.condition() != Condition::Running);
-    stopped.map_or(Ok(()), |node| Err(format!("node {} doesn't run", node.id())))
+    stopped.map_or(Ok(first), |node| Err(format!("node {} doesn't run", node.id())))
 }
 
 /// Checks that all nodes run, follow one leader, and have the committed entries.
 async fn whole(cluster: &Cluster) -> Result<(), String> {
-    all_run(cluster)?;
-    let Some(first) = cluster.nodes().first() else {
-        return Err("there are no nodes".to_owned());
-    };
+    let first = all_run(cluster)?;
     let members = cluster.status(first.id()).await.map_err(|error| error.to_string())?.members;
     let committed = members.iter().map(|member| member.committed_index).max().unwrap_or(0);
     let leader = members.first().map_or(0, |member| member.leader);
