@@ -83,7 +83,17 @@ pub(crate) fn find_session(request: &Request, matches: &impl Fn(&SessionId) -> b
         | Command::Release { session, .. }
         | Command::Proclaim { session, .. }
         | Command::CloseSession { id: session } => Some(*session).filter(matches),
-        _ => None,
+        // No wildcard: a new command that acts for a session would escape the checks of its caller.
+        Command::Compact { .. }
+        | Command::OpenSession(_)
+        | Command::RenewSessions { .. }
+        | Command::AttachSession { .. }
+        | Command::ForceRelease { .. }
+        | Command::SetPermits { .. }
+        | Command::AdvanceRevision { .. }
+        | Command::ChangeAccess(_)
+        | Command::RaiseLevel { .. }
+        | Command::SetInstance { .. } => None,
     })
 }
 
