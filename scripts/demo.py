@@ -7,12 +7,14 @@ import queue
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import threading
 import time
+from pathlib import Path
+
+from cluster import Cluster, Failed, is_free, plain_environment
 
 USUAL_PORTS = [7601, 7602, 7603, 7611, 7612, 7613]
 # Bounds on waits. They are long, so that a slow machine fails nothing; what is shown comes sooner.
@@ -23,10 +25,6 @@ TTL = "10s"
 BOLD, DIM, GREEN, RED, PLAIN = (
     ("\033[1m", "\033[2m", "\033[32m", "\033[31m", "\033[0m") if sys.stdout.isatty() else ("",) * 5
 )
-
-
-class Failed(Exception):
-    """Something that the demo promises did not happen."""
 
 
 def title(text):
@@ -160,10 +158,9 @@ class Demo:
     def __init__(self, binaries):
         binaries = os.path.abspath(binaries)
         self.ringfence = os.path.join(binaries, "ringfence")
-        self.tool = os.path.join(binaries, "ringfence-cluster")
         self.directory = tempfile.mkdtemp(prefix="ringfence-demo-")
-        # What a user has set for other clusters must not lead the demo astray.
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE")}
+        self.cluster = Cluster(Path(binaries), Path(self.directory))
+        self.cluster.environment = self.environment = plain_environment()
         self.running = []
 
     # The programs.
@@ -182,18 +179,6 @@ class Demo:
             raise Failed(f"`ringfence {' '.join(words)}`: {done.stderr.strip()}")
         return json.loads(done.stdout.splitlines()[0])
 
-    def cluster(self, *words, capture=False):
-        done = subprocess.run(
-            [self.tool, "--directory", self.directory, *words],
-            stdin=subprocess.DEVNULL, text=True, env=self.environment, stdout=subprocess.PIPE if capture else None,
-        )
-        if done.returncode != 0:
-            raise Failed(f"`scripts/cluster {' '.join(words)}` failed; logs are in {self.directory}")
-        return done.stdout
-
-    def nodes(self):
-        return [json.loads(line) for line in self.cluster("status", "--json", capture=True).splitlines()]
-
     # The story.
 
     def start(self):
@@ -201,8 +186,8 @@ class Demo:
         busy = [port for port in USUAL_PORTS if not is_free(port)]
         if busy:
             tell(f"Port {busy[0]} is in use, perhaps by your own cluster; this one takes free ports and leaves that alone.")
-        self.cluster("up", *(["--free-ports"] if busy else []))
-        nodes = self.nodes()
+        self.cluster.control("up", *(["--free-ports"] if busy else []), shown=True)
+        nodes = self.cluster.nodes()
         addresses = [node["client_address"] for node in nodes]
         self.environment["RINGFENCE_ENDPOINTS"] = ",".join(f"http://{address}" for address in addresses)
         status = self.ask("cluster", "status")
@@ -267,7 +252,7 @@ class Demo:
         tell("Emil has joined the queue for the lock, behind bert. Bert writes on while this happens:")
         status = self.ask("cluster", "status", show=False)
         leader = status["leader"]
-        pid = next(node["pid"] for node in self.nodes() if node["node"] == leader)
+        pid = next(node["pid"] for node in self.cluster.nodes() if node["node"] == leader)
         command_line(["kill", "-9", str(pid)])
         os.kill(pid, signal.SIGKILL)
         before = len(writer.acknowledged)
@@ -299,7 +284,7 @@ class Demo:
     def return_of(self, dead):
         title("8. The killed node comes back from its disk")
         tell(f"Node {dead} is started again, on what it had on its disk when it was killed.")
-        self.cluster("restart", str(dead))
+        self.cluster.control("restart", str(dead), shown=True)
         check(until("equal states", self.states_agree), "all three have applied the same, and the hashes of their states are equal")
 
     def count(self, writer, watch):
@@ -318,8 +303,8 @@ class Demo:
 
     def stop(self):
         title("10. The end")
-        self.cluster("down", capture=True)
-        check(all(node["condition"] == "stopped" for node in self.nodes()), "all nodes have stopped in good order")
+        self.cluster.control("down")
+        check(all(node["condition"] == "stopped" for node in self.cluster.nodes()), "all nodes have stopped in good order")
 
     def tell_all(self):
         self.start()
@@ -338,7 +323,7 @@ class Demo:
     # What the story looks at.
 
     def condition(self, node):
-        return next(one["condition"] for one in self.nodes() if one["node"] == node)
+        return next(one["condition"] for one in self.cluster.nodes() if one["node"] == node)
 
     def contender(self, name):
         words = ["lock", "run", "demo/printer", "--ttl", TTL, "--value", name]
@@ -384,21 +369,11 @@ class Demo:
             program.destroy()
         with contextlib.suppress(Failed):
             if keep:
-                self.cluster("down", capture=True)
+                self.cluster.control("down")
             else:
-                self.cluster("wipe", capture=True)
+                self.cluster.control("wipe")
         if not keep:
             shutil.rmtree(self.directory, ignore_errors=True)
-
-
-def is_free(port):
-    with socket.socket() as listener:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            listener.bind(("127.0.0.1", port))
-        except OSError:
-            return False
-        return True
 
 
 def interrupted(_signal, _frame):

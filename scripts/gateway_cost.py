@@ -11,6 +11,8 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
+from cluster import free_port
+
 CONNECTIONS = 30
 PLAIN_REQUESTS = 60_000
 CONSUMERS = 10_000
@@ -25,11 +27,6 @@ http {{
     server {{ listen 127.0.0.1:{port}; location / {{ {action} }} }}
 }}"""
 PROXY = 'proxy_pass http://service; proxy_http_version 1.1; proxy_set_header Connection "";'
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def start(stack: ExitStack, port: int, *command: str) -> int:

@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from multiprocessing.connection import Connection
 
+from cluster import free_port
+
 CREATE, DELETE, EXISTS, SET_DATA, MULTI, ADD_WATCH, CLOSE = 1, 2, 3, 5, 14, 106, -11
 NO_NODE = -101
 REQUEST_BYTES_MAX = 1_048_575
@@ -159,11 +161,6 @@ def largest_session(port: int) -> None:
     client.run(*multis(create(f"/{nth:06}", ephemeral=True) for nth in range(EPHEMERALS_MAX)))
     with measured(port, "closing a session with 250 000 nodes"):
         client.close(f"/{EPHEMERALS_MAX - 1}")
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
 
 
 def on_new_server(server: str, case: Callable[[int], None]) -> None:

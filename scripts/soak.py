@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import signal
 import subprocess
 import sys
@@ -15,6 +14,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
+from cluster import Cluster
+
 SPARED = 1
 LOADS = {"put": ["--rate=60", "--value-size=16384"], "lock": ["--rate=20"]}
 SAMPLE_SECONDS = 5
@@ -24,22 +25,11 @@ MINUTES_MIN = 20
 GROWTH_MAX = 1.25
 
 
-class Cluster:
-    def __init__(self, binaries: Path, directory: str) -> None:
-        os.environ["RINGFENCED"] = str(binaries / "ringfenced")
-        self.tool = [f"{binaries}/ringfence-cluster", f"--directory={directory}"]
-        self.tool.append(f"--configuration={directory}/none")
+class Members(Cluster):
+    def __init__(self, binaries: Path, directory: Path) -> None:
+        super().__init__(binaries, directory, f"--configuration={directory}/none")
+        self.environment["RINGFENCED"] = str(binaries / "ringfenced")
         self.cli = [f"{binaries}/ringfence", "--json"]
-
-    def control(self, *words: str) -> str:
-        return output(*self.tool, *words)
-
-    def start(self) -> None:
-        self.control("up", "--nodes=3", "--free-ports")
-        self.cli.append("--endpoints=" + ",".join(n["client_address"] for n in self.nodes()))
-
-    def nodes(self) -> list[Any]:
-        return [json.loads(line) for line in self.control("status", "--json").splitlines()]
 
     def status(self) -> Any:
         return json.loads(output(*self.cli, "cluster", "status"))
@@ -61,7 +51,7 @@ class Record:
         self.counts = dict.fromkeys(("snapshots", "purges", "transfers", "kills"), 0)
         self.indexes: dict[tuple[str, int], int] = {}
 
-    def sample(self, cluster: Cluster, tenth: int) -> None:
+    def sample(self, cluster: Members, tenth: int) -> None:
         pids = {node["node"]: node["pid"] for node in cluster.nodes()}
         for member in cluster.status()["members"]:
             number = member["id"]
@@ -108,9 +98,10 @@ def peak_memory(pid: int) -> int:
 def soak(binaries: Path, seconds: int, stack: ExitStack) -> list[str]:
     Path(".ringfence").mkdir(exist_ok=True)
     home = stack.enter_context(tempfile.TemporaryDirectory(prefix="soak-", dir=".ringfence"))
-    cluster = Cluster(binaries, f"{home}/cluster")
+    cluster = Members(binaries, Path(home, "cluster"))
     stack.callback(cluster.control, "down")
-    cluster.start()
+    cluster.start("--nodes=3")
+    cluster.cli.append(f"--endpoints={cluster.endpoints()}")
     loads = {}
     for name, options in LOADS.items():
         command = [*cluster.cli, "bench", name, "--clients=16", f"--seconds={seconds}", *options]

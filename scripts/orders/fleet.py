@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import http.client
 import json
-import os
-import socket
 import subprocess
 import sys
 import threading
 from pathlib import Path
 from typing import Any
 
+from cluster import Cluster, Failed, free_port, plain_environment
 from service import SERVICES
 
 HERE = Path(__file__).resolve().parent
@@ -23,56 +22,32 @@ MEMBERS = ["member-1", "member-2", "member-3"]
 WORKERS = ["worker-1", "worker-2", "worker-3"]
 
 
-class Failed(Exception):
-    """Something that the demo promises did not happen."""
-
-
-def free_port(given: set[int]) -> int:
-    """Avoids the ports that were given out before: their services may not listen yet."""
-    while True:
-        with socket.socket() as listener:
-            listener.bind(("127.0.0.1", 0))
-            port: int = listener.getsockname()[1]
-        if port not in given:
-            given.add(port)
-            return port
-
-
 class Fleet:
     def __init__(self, binaries: Path, directory: Path, delay_s: float) -> None:
         self.binaries, self.directory, self.delay_s = binaries, directory, delay_s
-        # The user's settings for other clusters must not apply here.
-        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE")}
+        self.cluster = Cluster(binaries, directory / "cluster")
+        self.cluster.environment = self.environment = plain_environment()
+        self.cluster.survives_interrupts = True
         self.addresses: dict[str, str] = {}
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
-        self.ports: set[int] = set()
         self.down: set[str] = set()
         self.restarts: list[threading.Thread] = []
         self.stopping = threading.Event()
         self.lock = threading.Lock()
 
     def start(self) -> None:
-        self.cluster("up", "--free-ports")
-        for line in self.cluster("status", "--json").splitlines():
-            node = json.loads(line)
+        self.cluster.start()
+        for node in self.cluster.nodes():
             self.addresses[f"member-{node['node']}"] = node["client_address"]
-        self.environment["RINGFENCE_ENDPOINTS"] = ",".join(self.addresses.values())
         for name in [*SERVICES, *WORKERS]:
             self.spawn(name)
-
-    def cluster(self, *words: str) -> str:
-        command = [str(self.binaries / "ringfence-cluster"), "--directory", str(self.directory / "cluster"), *words]
-        done = subprocess.run(command, capture_output=True, text=True, env=self.environment, start_new_session=True)
-        if done.returncode != 0:
-            raise Failed(f"`ringfence-cluster {' '.join(words)}` failed: {done.stderr.strip()}")
-        return done.stdout
 
     def spawn(self, name: str) -> None:
         ttl = f"--ttl={TTL_S}s"
         if name in WORKERS:
             words = ["saga", "work", str(HERE / "order.toml"), ttl]
         else:
-            port = str(free_port(self.ports))
+            port = str(free_port())
             words = ["service", "run", f"shop/{name}", f"--address=127.0.0.1:{port}", ttl, "--", sys.executable]
             words += [str(HERE / "service.py"), name, port, str(self.directory), str(self.delay_s)]
         with (self.directory / f"{name}.log").open("ab") as log:
@@ -93,7 +68,7 @@ class Fleet:
                 return False
             self.down.add(name)
             if name in MEMBERS:
-                self.cluster("kill", name.removeprefix("member-"))
+                self.cluster.control("kill", name.removeprefix("member-"))
             else:
                 self.processes[name].kill()
                 self.processes[name].wait()
@@ -105,7 +80,7 @@ class Fleet:
         if self.stopping.wait(RESTART_S):
             return
         if name in MEMBERS:
-            self.cluster("restart", name.removeprefix("member-"))
+            self.cluster.control("restart", name.removeprefix("member-"))
         else:
             self.spawn(name)
         with self.lock:
@@ -156,4 +131,4 @@ class Fleet:
                 process.wait(10)
             except subprocess.TimeoutExpired:
                 process.kill()
-        self.cluster("down")
+        self.cluster.control("down")

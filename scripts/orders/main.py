@@ -12,7 +12,8 @@ import time
 from pathlib import Path
 
 from board import Board
-from fleet import WORKERS, Failed, Fleet
+from cluster import Failed
+from fleet import WORKERS, Fleet
 from service import SERVICES
 from shop import Shop
 

@@ -8,7 +8,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from fleet import MEMBERS, WORKERS, Failed, Fleet
+from cluster import Failed
+from fleet import MEMBERS, WORKERS, Fleet
 from orders import Call, Order
 from service import SERVICES, hold_file, open_database
 

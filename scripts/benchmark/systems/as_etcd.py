@@ -5,7 +5,9 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from .common import Processes, free_ports, until
+from cluster import free_ports
+
+from .common import Processes, until
 from .etcd import Etcd, client_command, healthy
 from .ringfence import Ringfence
 from .setting import MACHINE, Setting

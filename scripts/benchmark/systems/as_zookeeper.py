@@ -2,7 +2,9 @@
 
 from pathlib import Path
 
-from .common import Processes, free_ports, until
+from cluster import free_ports
+
+from .common import Processes, until
 from .zookeeper import asked
 
 

@@ -6,7 +6,9 @@ import subprocess
 import time
 import urllib.request
 
-from .common import Processes, free_ports, until
+from cluster import free_ports
+
+from .common import Processes, until
 from .setting import MACHINE
 
 

@@ -13,7 +13,9 @@ from functools import cache
 from pathlib import Path
 from statistics import median
 
-from .common import HOME, NotReady, free_ports
+from cluster import free_ports
+
+from .common import HOME, NotReady
 
 
 @cache

@@ -8,7 +8,9 @@ import socket
 import subprocess
 from pathlib import Path
 
-from .common import Processes, free_ports, until
+from cluster import free_ports
+
+from .common import Processes, until
 from .jars import class_path
 from .setting import MACHINE, Setting
 

@@ -5,7 +5,6 @@ import json
 import os
 import shutil
 import signal
-import socket
 import ssl
 import subprocess
 import tempfile
@@ -15,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, TypeVar
 
-from cluster import PATIENCE_S, Failed
+from cluster import PATIENCE_S, Failed, reserve_port
 from proxy import Proxy
 
 T = TypeVar("T")
@@ -38,14 +37,6 @@ def output(*command: str | Path, **options: Any) -> str:
     if done.returncode:
         raise Failed(f"{' '.join(map(str, command))[:300]}:\n{(done.stdout + done.stderr)[-8000:]}")
     return str(done.stdout)
-
-
-def reserve_port(cleanups: ExitStack) -> int:
-    """A server can listen on the port, but Linux gives it to nobody else, even between restarts."""
-    holder = cleanups.enter_context(socket.socket())
-    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    holder.bind(("127.0.0.1", 0))
-    return int(holder.getsockname()[1])
 
 
 class Members:

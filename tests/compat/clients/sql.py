@@ -8,8 +8,9 @@ from pathlib import Path
 from typing import Any
 
 from builds import ROOT
+from cluster import reserve_port
 from drivers import Stage
-from members import output, reserve_port, until
+from members import output, until
 from workshop import Unavailable
 
 

@@ -1,32 +1,79 @@
-"""A cluster on free ports, and the programs that use it."""
+"""Ports, local clusters and the programs that use them, for the Python of `scripts` and `tests`."""
 
 from __future__ import annotations
 
 import json
 import os
+import socket
 import subprocess
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, ClassVar
 
 # A bound on waits. It is long, so that a slow machine fails nothing.
 PATIENCE_S = 180
 
+_given_ports: set[int] = set()
+
 
 class Failed(Exception):
-    """Something that the page promises did not happen."""
+    """Something that a test or a demo expects did not happen."""
+
+
+def reserve_port(cleanups: ExitStack, host: str = "127.0.0.1") -> int:
+    """A server can listen on the port, but Linux gives it to nobody else, even between restarts."""
+    holder = cleanups.enter_context(socket.socket())
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind((host, 0))
+    return int(holder.getsockname()[1])
+
+
+def free_port(host: str = "127.0.0.1") -> int:
+    """Returns a port that is free now. It never repeats one, whose server may not listen yet."""
+    while True:
+        with ExitStack() as held:
+            port = reserve_port(held, host)
+        if port not in _given_ports:
+            _given_ports.add(port)
+            return port
+
+
+def free_ports(count: int) -> list[int]:
+    return [free_port() for _ in range(count)]
+
+
+def is_free(port: int) -> bool:
+    try:
+        socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        return False
+    return True
+
+
+def plain_environment() -> dict[str, str]:
+    """Returns the environment without the user's settings for other clusters."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("RINGFENCE")}
 
 
 class Cluster:
-    def __init__(self, binaries: Path, directory: Path) -> None:
+    """Members that `ringfence-cluster` runs. Each call of that tool gets the `options`."""
+
+    def __init__(self, binaries: Path, directory: Path, *options: str) -> None:
         self.binaries = binaries
         self.directory = directory
+        self.options = options
+        # If set, Ctrl-C doesn't reach a call of the tool.
+        self.survives_interrupts = False
         self.environment = {**os.environ, "RINGFENCED": os.environ.get("RINGFENCED", str(binaries / "ringfenced"))}
 
     def start(self, *options: str) -> None:
         self.control("wipe")
         self.control("up", "--free-ports", *options)
-        self.environment["RINGFENCE_ENDPOINTS"] = ",".join(node["client_address"] for node in self.nodes())
+        self.environment["RINGFENCE_ENDPOINTS"] = self.endpoints()
+
+    def endpoints(self) -> str:
+        return ",".join(node["client_address"] for node in self.nodes())
 
     def enforce_roles(self) -> None:
         """From now on only programs with the token may do anything."""
@@ -37,12 +84,21 @@ class Cluster:
         self.ask("login", "alice", "--password-file", str(password), "--out", str(token))
         self.environment["RINGFENCE_CREDENTIALS"] = str(token)
 
-    def control(self, *words: str) -> str:
-        command = [str(self.binaries / "ringfence-cluster"), "--directory", str(self.directory), *words]
-        done = subprocess.run(command, env=self.environment, capture_output=True, text=True, check=False)
+    def control(self, *words: str, shown: bool = False) -> str:
+        """Runs the tool, and returns its output. With `shown`, the tool prints it instead."""
+        command = [str(self.binaries / "ringfence-cluster"), "--directory", str(self.directory), *self.options, *words]
+        done = subprocess.run(
+            command,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=not shown,
+            text=True,
+            check=False,
+            start_new_session=self.survives_interrupts,
+        )
         if done.returncode:
-            raise Failed(f"ringfence-cluster {' '.join(words)}: {done.stderr}")
-        return done.stdout
+            raise Failed(f"`ringfence-cluster {' '.join(words)}` failed. {done.stderr or ''}".strip())
+        return done.stdout or ""
 
     def nodes(self) -> list[Any]:
         return [json.loads(line) for line in self.control("status", "--json").splitlines()]

@@ -11,11 +11,12 @@ import random
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+
+from cluster import free_port
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -46,13 +47,6 @@ def skip(reason: str) -> None:
             print(f"skipped: {reason}", file=file)
 
 
-def free_ports(host: str) -> dict[str, str]:
-    """Maps each usual port to a free one."""
-    with contextlib.ExitStack() as stack:
-        held = {port: stack.enter_context(socket.create_server((host, 0))) for port in PORTS}
-        return {port: str(one.getsockname()[1]) for port, one in held.items()}
-
-
 def blocks(page: str) -> str:
     text = (ROOT / page).read_text(encoding="utf-8")
     return "".join(re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL))
@@ -67,7 +61,7 @@ class Sandbox:
         # Other tests use 127.0.0.1, so they can't take a port while a member restarts.
         network = f"127.{random.randint(1, 254)}.{random.randint(1, 254)}"
         self.hosts = [f"{network}.{number}" for number in (1, 2, 3)]
-        self.ports = free_ports(self.hosts[0])
+        self.ports = {usual: str(free_port(self.hosts[0])) for usual in PORTS}
         self.environment = {
             "PATH": os.environ["PATH"],
             "HOME": str(directory / "home"),

@@ -6,13 +6,13 @@ import itertools
 import shlex
 import socket
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from threading import Thread
 from typing import Callable
 
 import install
-from cluster import PATIENCE_S, Cluster, Failed, Program
+from cluster import PATIENCE_S, Cluster, Failed, Program, reserve_port
 
 # With the defaults, a busy machine causes elections that no test has asked for.
 SETTINGS = "election_timeout_ms_min = 1500\nelection_timeout_ms_max = 2000\n"
@@ -20,13 +20,10 @@ SETTINGS = "election_timeout_ms_min = 1500\nelection_timeout_ms_max = 2000\n"
 
 class Members(Cluster):
     def __init__(self, binaries: Path, place: Path) -> None:
-        super().__init__(binaries, place / "cluster")
+        super().__init__(binaries, place / "cluster", "--configuration", str(place))
         self.place = place
         for file in (install.ROOT / "cluster/local").glob("*.toml"):
             (place / file.name).write_text(SETTINGS + file.read_text("utf-8"), "utf-8")
-
-    def control(self, *words: str) -> str:
-        return super().control("--configuration", str(self.place), *words)
 
     def addresses(self) -> list[str]:
         return [node["redis_address"] for node in self.nodes()]
@@ -36,11 +33,8 @@ class Members(Cluster):
 
     def run_redis(self, name: str, *options: str) -> tuple[Program, str]:
         """Starts a real Redis, and returns it with its address."""
-        with socket.socket() as reserved:
-            # The server can share this port, but no outgoing connection takes it.
-            reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            reserved.bind(("127.0.0.1", 0))
-            port = reserved.getsockname()[1]
+        with ExitStack() as held:
+            port = reserve_port(held)
             words = ["--bind", "127.0.0.1", "--port", str(port), "--dbfilename", f"{name}.rdb"]
             server = self.run(name, install.redis_server(), *words, "--save", "", *options)
             until(f"{name} is ready", lambda: "Ready to accept" in "".join(server.said()))

@@ -6,15 +6,15 @@ import json
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import install
-from cluster import PATIENCE_S, Failed, Program
+from cluster import PATIENCE_S, Failed, Program, reserve_port
 from ensemble import Ensemble, expect, java, succeeds, until
 from install import HERE, HOME
 from workshop import Broken, Unavailable, need, skip
@@ -107,11 +107,8 @@ def examples(ensemble: Ensemble) -> None:
 def moving(ensemble: Ensemble) -> None:
     """Runs moving_in.py, with a real ZooKeeper as the source."""
     python, jars = install.python("kazoo", KAZOO), install.jars("zookeeper")
-    with socket.socket() as reserved:
-        # The server can share this port, but no outgoing connection takes it.
-        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        reserved.bind(("127.0.0.1", 0))
-        port = str(reserved.getsockname()[1])
+    with ExitStack() as held:
+        port = str(reserve_port(held))
         settings = f"clientPort={port} clientPortAddress=127.0.0.1 dataDir=./data forceSync=no"
         (ensemble.place / "zoo.cfg").write_text(settings.replace(" ", "\n"), encoding="utf-8")
         main = "org.apache.zookeeper.server.ZooKeeperServerMain"
