@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     call::{
-        Backoff, Cause, Dispatcher, Distrust, Error, Known, Origin, Result, Revision, Subject, Toward, Trouble,
+        Backoff, Cause, Dispatcher, Distrust, Error, Known, Origin, Result, Revision, Subject, Toward, Trouble, Turn,
         Verdict, classify,
     },
     wire::{Address, millis},
@@ -142,7 +142,10 @@ impl Follower {
 
     async fn follow(mut self) {
         loop {
+            // A caller waits for a new watch, so it goes ahead of those that resume.
+            let turn = if self.ready.is_some() { None } else { self.dispatcher.turnstile.turn().await };
             let Some(address) = self.dispatcher.pick(Toward::Home, &self.tried) else {
+                drop(turn);
                 self.tried.clear();
                 // If TLS fails with every member, a watch that is still starting ends with an
                 // error. A watch that is already established keeps retrying.
@@ -155,7 +158,7 @@ impl Follower {
                 sleep(self.backoff.pause()).await;
                 continue;
             };
-            let end = match self.follow_at(&address).await {
+            let end = match self.follow_at(&address, turn).await {
                 StreamEnd::Failed(error) => self.dispatcher.verified(&address, Verdict::Final(error)).await.into(),
                 end => end,
             };
@@ -185,7 +188,7 @@ impl Follower {
     }
 
     /// Streams the watch from one member until the stream ends.
-    async fn follow_at(&mut self, address: &Address) -> StreamEnd {
+    async fn follow_at(&mut self, address: &Address, mut turn: Turn) -> StreamEnd {
         if matches!(self.position, Position::Snapshot(_)) {
             self.position = Position::Start;
         }
@@ -225,6 +228,8 @@ impl Follower {
             if let Err(end) = self.take(address, answer, known).await {
                 return end;
             }
+            // The turn includes the checks of the first message, which may make calls.
+            drop(turn.take());
         }
     }
 

@@ -16,6 +16,7 @@ use super::{
     error::{Error, Result},
     random::random_below,
     router::{Router, Toward},
+    turnstile::Turnstile,
     verdict::Trouble,
 };
 use crate::wire::{Address, Dialer, Member, Pool};
@@ -27,6 +28,7 @@ const LOOKUP_POLL: Duration = Duration::from_millis(2);
 #[derive(Debug)]
 pub(crate) struct Dispatcher {
     pub(crate) retry: RetryPolicy,
+    pub(crate) turnstile: Turnstile,
     pool: Arc<Pool>,
     /// Wakes the task that renews sessions, when the client has moved to another cluster.
     pub(crate) moved: Notify,
@@ -69,6 +71,7 @@ impl Dispatcher {
         let home = random_below(seeds.len());
         Ok(Self {
             retry,
+            turnstile: Turnstile::new(),
             health: Mutex::default(),
             moved: Notify::new(),
             pool,

@@ -5,7 +5,7 @@
 //! failed attempt, and `cause` picks the failure that the error reports. `health` monitors the
 //! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
 //! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
-//! a cluster that went back.
+//! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
 
 mod attempts;
 mod backoff;
@@ -23,6 +23,7 @@ mod plan;
 mod random;
 mod rollback;
 mod router;
+mod turnstile;
 mod verdict;
 
 pub(crate) use attempts::{Answer, Attempt, Failure};
@@ -40,4 +41,5 @@ pub use ids::{Revision, SessionId, Token};
 pub(crate) use plan::{Plan, Safety};
 pub(crate) use random::random_number;
 pub(crate) use router::Toward;
+pub(crate) use turnstile::Turn;
 pub(crate) use verdict::{Distrust, Subject, Trouble, Verdict, classify};

@@ -18,7 +18,7 @@ use tokio_stream::StreamExt as _;
 
 use crate::{
     api::{Claim, LeaderView, copy, leader_view},
-    call::{Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Verdict, classify},
+    call::{Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Turn, Verdict, classify},
     session::Client,
     wire::Address,
 };
@@ -143,12 +143,14 @@ impl ObserverTask {
         let mut backoff = Backoff::new(&self.dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
         loop {
+            let turn = if self.last.is_none() { None } else { self.dispatcher.turnstile.turn().await };
             let Some(address) = self.dispatcher.pick(Toward::Home, &tried) else {
+                drop(turn);
                 tried.clear();
                 sleep(backoff.pause()).await;
                 continue;
             };
-            let verdict = self.observe_at(&address).await;
+            let verdict = self.observe_at(&address, turn).await;
             match self.dispatcher.verified(&address, verdict).await {
                 Verdict::Final(error) => {
                     let _ = self.views.send(Err(error)).await;
@@ -168,7 +170,7 @@ impl ObserverTask {
 
     /// Streams views from one member until the stream ends. `NotDone` means that the stream never
     /// started.
-    async fn observe_at(&mut self, address: &Address) -> Verdict {
+    async fn observe_at(&mut self, address: &Address, turn: Turn) -> Verdict {
         let call = self.dispatcher.member(address).long();
         let request = v1::ElectionObserveRequest { name: self.name.clone() };
         let mut client = ElectionClient::new(call.channel.clone());
@@ -177,6 +179,7 @@ impl ObserverTask {
             Ok(Err(status)) => return classify(&status, Subject::default()).not_done(),
             Err(_) => return Verdict::NotDone(Trouble::member("opening the observer's stream timed out")),
         };
+        drop(turn);
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);

@@ -9,7 +9,10 @@ use bytes::Bytes;
 use futures::future::{join_all, select_all};
 use ringfence_proto::v1;
 
-use super::{revocation::revoked, successor::successor};
+use super::{
+    revocation::{Bookmark, revoked},
+    successor::successor,
+};
 use crate::{
     api::{Claim, LockMode, Txn},
     call::{Error, Failure, Result, Safety, Token},
@@ -27,6 +30,8 @@ pub struct LockGuard {
     own: bool,
     /// The granted claims; never empty.
     claims: Vec<Claim>,
+    /// One for each claim.
+    bookmarks: Vec<Bookmark>,
     /// Whether the client sent the lock request more than once. If so, an unanswered attempt may
     /// arrive after the release, and claim the lock again.
     repeated: bool,
@@ -50,7 +55,8 @@ impl LockGuard {
             session.lease().limit_renewals(limit);
         }
         let has_limit = max_hold.is_some();
-        Self { session, own, claims, repeated, has_limit, revoked: AtomicBool::new(false), released: false }
+        let bookmarks = claims.iter().map(|_| Bookmark::default()).collect();
+        Self { session, own, claims, bookmarks, repeated, has_limit, revoked: AtomicBool::new(false), released: false }
     }
 
     /// The fencing token: give it to the resource that the lock protects. For a set of locks, this
@@ -103,7 +109,8 @@ impl LockGuard {
         if self.revoked.load(Ordering::Relaxed) {
             return Loss::Revoked;
         }
-        let watches = self.claims.iter().map(|claim| Box::pin(revoked(self.session.client(), claim)));
+        let claims = self.claims.iter().zip(&self.bookmarks);
+        let watches = claims.map(|(claim, bookmark)| Box::pin(revoked(self.session.client(), claim, bookmark)));
         let any_revoked = select_all(watches);
         tokio::select! {
             biased;

@@ -8,7 +8,12 @@ use parking_lot::Mutex;
 use ringfence_proto::{claims::priority_suffix, v1};
 use tokio::time::sleep;
 
-use super::{observable::Observable, queue::QueueWait, revocation::revoked, successor::successor};
+use super::{
+    observable::Observable,
+    queue::QueueWait,
+    revocation::{Bookmark, revoked},
+    successor::successor,
+};
 use crate::{
     api::{Claim, claim_in, copy},
     call::{Backoff, Error, Result, Token},
@@ -338,10 +343,11 @@ async fn campaign_once(shared: &Shared) -> Result<()> {
     let claim = claim_in(wait.granted(request).await?.claim, "campaign")?;
     let leading = Candidacy::Leading { session: session.clone(), claim: claim.clone() };
     shared.advance(leading);
+    let bookmark = Bookmark::default();
     tokio::select! {
         biased;
         _ = session.lost() => {}
-        () = revoked(client, &claim) => {}
+        () = revoked(client, &claim, &bookmark) => {}
     }
     // End the old leadership before the next session is opened.
     shared.advance(Candidacy::Waiting);

@@ -10,6 +10,7 @@ mod handle;
 mod lease;
 mod opening;
 mod renewer;
+mod schedule;
 
 pub(crate) use cleanup::{Cleanup, CleanupGuard};
 pub use client::{Client, ClientBuilder, LOCAL_ENDPOINTS};

@@ -29,6 +29,7 @@ use tonic::{Response, Status};
 use super::{
     cleanup::Cleanup,
     lease::{Lease, Loss, drift_allowance, renewal_period},
+    schedule::Schedule,
 };
 use crate::{
     call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, classify},
@@ -59,7 +60,6 @@ pub(crate) enum RenewerCommand {
 
 struct RenewedLease {
     lease: Arc<Lease>,
-    due: Instant,
     /// The callers that wait for the next renewal, each with the number of the last message before
     /// its call.
     waiting: Vec<(u64, oneshot::Sender<()>)>,
@@ -77,6 +77,8 @@ pub(crate) struct Renewer {
     commands: mpsc::UnboundedReceiver<RenewerCommand>,
     cleanups: mpsc::WeakUnboundedSender<Cleanup>,
     leases: BTreeMap<SessionId, RenewedLease>,
+    /// Has the same sessions as `leases`.
+    schedule: Schedule,
     pending: BTreeMap<u64, Pending>,
     /// The answers of overdue streams, each with its member and the time of its request.
     late: SelectAll<BoxStream<'static, (Address, Moment, v1::SessionRenewResponse)>>,
@@ -108,6 +110,7 @@ impl Renewer {
             commands,
             cleanups,
             leases: BTreeMap::new(),
+            schedule: Schedule::default(),
             pending: BTreeMap::new(),
             late: SelectAll::new(),
             messages: 0,
@@ -135,7 +138,7 @@ impl Renewer {
                 StreamEnd::Moved => {
                     self.late.clear();
                     self.tried.clear();
-                    self.leases.values_mut().for_each(|entry| entry.due = Instant::now());
+                    self.leases.keys().for_each(|id| self.schedule.set(*id, Instant::now()));
                 }
                 StreamEnd::Broken(trouble) => {
                     tracing::debug!(%address, message = %trouble.message, "renewals move to another member");
@@ -162,10 +165,8 @@ impl Renewer {
     fn send_again(&mut self) {
         let now = Instant::now();
         for pending in std::mem::take(&mut self.pending).into_values() {
-            for id in pending.ids {
-                if let Some(entry) = self.leases.get_mut(&id) {
-                    entry.due = now;
-                }
+            for id in pending.ids.into_iter().filter(|id| self.leases.contains_key(id)) {
+                self.schedule.set(id, now);
             }
         }
     }
@@ -176,16 +177,18 @@ impl Renewer {
                 // A slow opening has used up part of the lease.
                 let used = lease.ttl.saturating_sub(lease.remaining() + drift_allowance(lease.ttl));
                 let due = Instant::now() + renewal_period(lease.ttl).saturating_sub(used);
-                self.leases.insert(lease.id, RenewedLease { lease, due, waiting: Vec::new() });
+                self.schedule.set(lease.id, due);
+                self.leases.insert(lease.id, RenewedLease { lease, waiting: Vec::new() });
             }
             RenewerCommand::Renew(id, waiter) => {
                 if let Some(entry) = self.leases.get_mut(&id) {
-                    entry.due = Instant::now();
+                    self.schedule.set(id, Instant::now());
                     entry.waiting.push((self.messages, waiter));
                 }
             }
             RenewerCommand::Stop(id) => {
                 self.leases.remove(&id);
+                self.schedule.remove(id);
             }
         }
     }
@@ -195,7 +198,7 @@ impl Renewer {
     async fn serve(&mut self, address: &Address) -> StreamEnd {
         // While nothing is due, handle commands without opening a stream.
         loop {
-            match self.next_due() {
+            match self.schedule.earliest() {
                 None => return StreamEnd::Idle,
                 Some(due) if due <= Instant::now() => break,
                 Some(due) => {
@@ -215,7 +218,7 @@ impl Renewer {
         self.send_due(&sender);
         let mut answers = self.open(address, receiver);
         loop {
-            let full = self.next_due().is_some_and(|due| due <= Instant::now()) && !self.send_due(&sender);
+            let full = self.schedule.earliest().is_some_and(|due| due <= Instant::now()) && !self.send_due(&sender);
             let Some(wake) = self.next_wake(full) else {
                 return StreamEnd::Idle;
             };
@@ -279,15 +282,11 @@ impl Renewer {
         self.late.push(late.boxed());
     }
 
-    fn next_due(&self) -> Option<Instant> {
-        self.leases.values().map(|entry| entry.due).min()
-    }
-
     /// Returns when to wake next: at the next response deadline or, unless the stream is full, at
     /// the next renewal. Returns `None` if there is nothing to renew.
     fn next_wake(&self, full: bool) -> Option<Instant> {
         let overdue = self.pending.values().map(|pending| pending.answer_by).min();
-        let due = self.next_due()?;
+        let due = self.schedule.earliest()?;
         match overdue {
             Some(overdue) if full => Some(overdue),
             overdue => Some(overdue.map_or(due, |overdue| overdue.min(due))),
@@ -302,7 +301,7 @@ impl Renewer {
         let due: Vec<SessionId> = self
             .leases
             .iter()
-            .filter(|(_, entry)| entry.due <= now.instant + renewal_period(entry.lease.ttl) / 4)
+            .filter(|(id, entry)| self.schedule.is_due(**id, now.instant + renewal_period(entry.lease.ttl) / 4))
             .map(|(id, _)| *id)
             .collect();
         for ids in due.chunks(SESSIONS_PER_MESSAGE_MAX) {
@@ -313,9 +312,9 @@ impl Renewer {
             self.messages += 1;
             let mut ttl_min = Duration::MAX;
             for id in ids {
-                let Some(entry) = self.leases.get_mut(id) else { continue };
+                let Some(entry) = self.leases.get(id) else { continue };
                 let ttl = entry.lease.ttl;
-                entry.due = now.instant + renewal_period(ttl);
+                self.schedule.set(*id, now.instant + renewal_period(ttl));
                 ttl_min = ttl_min.min(ttl);
             }
             let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
@@ -354,6 +353,7 @@ impl Renewer {
             } else {
                 entry.lease.end(Loss::Expired);
                 self.leases.remove(&renewal.session_id);
+                self.schedule.remove(renewal.session_id);
             }
         }
     }
@@ -363,11 +363,11 @@ impl Renewer {
     /// to free its locks at once.
     fn drop_lost(&mut self) {
         let cleanups = self.cleanups.clone();
-        self.leases.retain(|id, entry| {
+        let lost = self.leases.extract_if(.., |id, entry| {
             // The hold limit is reached. Let the session expire instead of closing it, because the
             // work under its lock may still be running.
             if entry.lease.until_limit() == Some(Duration::ZERO) {
-                return false;
+                return true;
             }
             let over = entry.lease.over();
             if over == Some(Loss::Lapsed)
@@ -376,8 +376,9 @@ impl Renewer {
                 let ttl = entry.lease.ttl;
                 let _ = cleanups.send(Cleanup::Close { session: *id, ttl });
             }
-            over.is_none()
+            over.is_some()
         });
+        lost.for_each(|(id, _)| self.schedule.remove(id));
     }
 }
 

@@ -9,6 +9,7 @@
 //! behind their bytes.
 
 use std::{
+    collections::VecDeque,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -75,7 +76,7 @@ pub(crate) struct Member {
     dialer: Dialer,
     links: Links,
     short: Channel,
-    long: Mutex<Vec<SharedConnection>>,
+    long: Mutex<VecDeque<SharedConnection>>,
 }
 
 /// A connection for calls that stay open.
@@ -216,13 +217,16 @@ impl Member {
     pub(crate) fn long(&self) -> LongCall {
         let mut connections = self.long.lock();
         loop {
-            for SharedConnection { channel, slots } in connections.iter() {
+            for _ in 0..connections.len() {
+                let SharedConnection { channel, slots } = &connections[0];
                 if let Ok(permit) = slots.clone().try_acquire_owned() {
                     return LongCall { channel: channel.clone(), _permit: permit };
                 }
+                // Full connections go last, so that the next call needn't try them all again.
+                connections.rotate_left(1);
             }
             let channel = self.dialer.channel(endpoint(&self.address, LONG_WINDOW_BYTES), &self.progress);
-            connections.push(SharedConnection { channel, slots: Arc::new(Semaphore::new(LONG_CALLS_MAX)) });
+            connections.push_front(SharedConnection { channel, slots: Arc::new(Semaphore::new(LONG_CALLS_MAX)) });
         }
     }
 }

@@ -8,7 +8,7 @@ use ringfence_client::{Error, LatchState, Loss, SessionOptions};
 use ringfence_client_fake::{Fault, Node, client, cluster, connected, faults, status};
 use tonic::{Code, Status};
 
-use crate::patience::until;
+use crate::patience::{until, within};
 
 fn name(name: &'static str) -> Bytes {
     Bytes::from_static(name.as_bytes())
@@ -270,4 +270,27 @@ async fn a_first_claim_whose_answer_is_lost_does_not_block_the_lock() {
         assert!(matches!(lock.try_acquire().await, Err(Error::LockHeld { .. })));
         until(&fake, |fake| fake.sessions() == 1).await;
     }
+}
+
+#[tokio::test]
+async fn a_second_wait_for_a_loss_goes_on_where_the_first_one_stopped() {
+    let (fake, nodes, client) = connected().await;
+    let validations = || nodes.iter().map(|node| node.calls("validate")).sum::<u64>();
+    // A wait that needs compacted history validates the claim instead. So does one whose first wait
+    // was too short for a progress report, which only a slow machine causes.
+    within(async {
+        loop {
+            let guard = client.lock("job").ttl(Duration::from_hours(1)).acquire().await.unwrap();
+            let revision = fake.put(&name("elsewhere"), &Bytes::new(), None);
+            assert!(tokio::time::timeout(Duration::from_millis(200), guard.lost()).await.is_err());
+            fake.compact(revision);
+            let before = validations();
+            fake.release(&name("job"), |_| true);
+            assert_eq!(guard.lost().await, Loss::Revoked);
+            if validations() == before {
+                return;
+            }
+        }
+    })
+    .await;
 }
