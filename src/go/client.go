@@ -26,6 +26,7 @@ type Client struct {
 	router  *router
 	token   tokenFile
 	renewer renewer
+	resumes turnstile
 
 	// open ends when Close begins, and running when its locks are released.
 	open, running        context.Context
@@ -67,6 +68,7 @@ func New(options ...Option) (*Client, error) {
 		settings: s,
 		token:    tokenFile{path: s.credentials},
 		renewer:  renewer{sessions: map[*session]*schedule{}, wake: make(signal, 1)},
+		resumes:  make(turnstile, resumingMax),
 		idle:     make(chan struct{}),
 		closed:   make(chan struct{}),
 		writer:   make(chan *session, 1),

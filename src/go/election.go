@@ -74,12 +74,15 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 		defer cancel()
 		var last *Leader
 		err := e.client.retry(ctx, func(ctx context.Context, via *route) error {
+			leave := e.client.resumes.enter(ctx, last != nil)
+			defer leave()
 			stream, err := pb.NewElectionClient(via.conn).Observe(ctx, &pb.ElectionObserveRequest{Name: []byte(e.name)})
 			if err != nil {
 				return err
 			}
 			for {
 				message, err := receive(stream, via)
+				leave()
 				if err != nil {
 					return err
 				}

@@ -15,6 +15,8 @@ type Lock struct {
 	ctx     context.Context
 	end     context.CancelCauseFunc
 	monitor *monitor
+	// Only the monitor uses it.
+	watched bookmark
 	// unhook makes the client forget the lock.
 	unhook func() bool
 
@@ -63,6 +65,7 @@ func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption
 func newLock(caller context.Context, granted *claim) *Lock {
 	l, client, lease := &Lock{claim: granted}, granted.client, granted.session
 	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(caller))
+	l.watched = bookmark{history: granted.history, next: l.Token() + 1}
 	l.monitor = client.monitorFor(l)
 	context.AfterFunc(lease.ctx, func() {
 		l.Err()

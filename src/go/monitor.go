@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -17,7 +18,24 @@ const (
 	watchDelay = 50 * time.Millisecond
 	// A lock that can't be watched, for lack of a right or of quota, is validated this often.
 	pollInterval = time.Second
+	// A stream asks for the progress of this many watches per poll, on average.
+	reportsPerPoll = 200
 )
+
+// A bookmark is the revision from which a lock's watch resumes.
+type bookmark struct {
+	history *history
+	// The first revision that may have deleted the claim.
+	next uint64
+	// The current watch began with a snapshot.
+	hasSnapshot bool
+}
+
+func (b *bookmark) advance(in *history, next uint64) {
+	if b.history != in || b.next < next {
+		b.history, b.next = in, next
+	}
+}
 
 // A monitor notices forced releases. It watches the keys of many locks on one stream.
 type monitor struct {
@@ -106,7 +124,7 @@ func (m *monitor) follow(ctx context.Context, via *route) error {
 		}
 	})
 	w := claimWatches{stream: stream, via: via, unwatched: map[uint64]*Lock{}}
-	update, poll := time.After(watchDelay), time.After(pollInterval)
+	update, poll := time.After(watchDelay+rand.N(resumeSpread)), time.After(pollInterval)
 	var wake signal
 	for err == nil {
 		select {
@@ -121,6 +139,7 @@ func (m *monitor) follow(ctx context.Context, via *route) error {
 			if err = w.update(ctx, m.held()); err == nil && len(w.locks) == 0 {
 				return nil
 			}
+			w.askForProgress()
 			for _, lock := range w.unwatched {
 				if err == nil {
 					err = w.validate(ctx, lock)
@@ -137,6 +156,18 @@ type claimWatches struct {
 	stream           pb.Watch_WatchClient
 	via              *route
 	locks, unwatched map[uint64]*Lock
+	// The cluster's revision at the last request for progress, and the polls since.
+	askedAt uint64
+	polls   int
+}
+
+// askForProgress keeps the bookmarks recent. Regular reports would also burden an idle cluster.
+func (w *claimWatches) askForProgress() {
+	w.polls++
+	if now := w.via.history.revision.Load(); now > w.askedAt && w.polls*reportsPerPoll >= len(w.locks) {
+		w.askedAt, w.polls = now, 0
+		_ = w.stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Progress{Progress: &pb.WatchProgressRequest{}}})
+	}
 }
 
 func (w *claimWatches) update(ctx context.Context, held map[uint64]*Lock) error {
@@ -150,8 +181,8 @@ func (w *claimWatches) update(ctx context.Context, held map[uint64]*Lock) error 
 		if w.locks[id] != nil {
 			continue
 		}
-		from := lock.Token() + 1
-		if lock.claim.history != w.via.history {
+		from := lock.watched.next
+		if lock.watched.history != w.via.history {
 			// In this cluster the claim may still wait, or another claim may have its token.
 			from = 0
 			if err := w.validate(ctx, lock); err != nil {
@@ -166,6 +197,7 @@ func (w *claimWatches) update(ctx context.Context, held map[uint64]*Lock) error 
 
 // create watches a lock's key from a revision, or with 0 from a snapshot.
 func (w *claimWatches) create(lock *Lock, from uint64) {
+	lock.watched.hasSnapshot = from == 0
 	_ = w.stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: &pb.WatchCreate{
 		WatchId: lock.claim.session.id, Key: lock.claim.state.Key, StartRevision: from, Snapshot: from == 0,
 		NoPut: true, ProgressIntervalMs: uint64(time.Hour.Milliseconds()),
@@ -186,7 +218,14 @@ func (w *claimWatches) handle(message *pb.WatchResponse) {
 		if keys := answer.Snapshot.Kvs; len(keys) == 0 || keys[0].CreateRevision != lock.Token() {
 			lock.revoke()
 		}
+		lock.watched.advance(w.via.history, answer.Snapshot.Revision+1)
+	case *pb.WatchResponse_Progress:
+		lock.watched.advance(w.via.history, answer.Progress.Revision+1)
 	case *pb.WatchResponse_Canceled:
+		// With a snapshot, the member may name the revision after one that it hasn't sent.
+		if answer.Canceled.Reason == pb.WatchCanceled_REASON_UNAVAILABLE && !lock.watched.hasSnapshot {
+			lock.watched.advance(w.via.history, answer.Canceled.NextRevision)
+		}
 		switch answer.Canceled.Reason {
 		case pb.WatchCanceled_REASON_COMPACTED, pb.WatchCanceled_REASON_SLOW:
 			w.create(lock, 0)

@@ -45,6 +45,7 @@ type watch struct {
 	key                []byte
 	isExact, snapshots bool
 	yield              func(Change, error) bool
+	resumes            turnstile
 	history            *history
 	// The first revision that the program hasn't seen, or 0 before the start.
 	next uint64
@@ -57,7 +58,7 @@ type watch struct {
 // if the history was compacted or the cluster replaced, and the watch has no [WithSnapshot].
 func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		w := &watch{key: []byte(prefix), yield: yield}
+		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes}
 		for _, option := range options {
 			option(w)
 		}
@@ -71,6 +72,8 @@ func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOptio
 
 // follow reads one stream. It returns nil when the program leaves its loop.
 func (w *watch) follow(ctx context.Context, via *route) error {
+	leave := w.resumes.enter(ctx, w.history != nil)
+	defer leave()
 	if err := w.checkHistory(ctx, via); err != nil {
 		return err
 	}
@@ -79,17 +82,23 @@ func (w *watch) follow(ctx context.Context, via *route) error {
 	if err != nil {
 		return err
 	}
+	hasSnapshot := w.snapshots && w.next == 0
 	// Recv reports a failure of Send.
 	_ = stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: &pb.WatchCreate{
 		WatchId: 1, Key: w.key, Prefix: !w.isExact, StartRevision: w.next,
-		Snapshot: w.snapshots && w.next == 0, Fragment: true,
+		Snapshot: hasSnapshot, Fragment: true,
 	}}})
 	for {
 		message, err := receive(stream, via)
+		leave()
 		if err != nil {
 			return err
 		}
 		if end := message.GetCanceled(); end != nil {
+			// With a snapshot, the member may name the revision after one that it hasn't sent.
+			if end.Reason == pb.WatchCanceled_REASON_UNAVAILABLE && !hasSnapshot {
+				w.next = max(w.next, end.NextRevision)
+			}
 			return w.explain(ctx, via, end)
 		}
 		if !w.handle(message) {
