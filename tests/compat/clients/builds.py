@@ -22,8 +22,9 @@ QUICK_JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Dio.netty.jfr.enab
 @functools.cache
 def go(program: str, *flags: str) -> list[str]:
     need("go")
-    output("go", "build", *flags, "-o", WORK / f"go-{program}", f"./{program}", cwd=HERE / "go")
-    return [str(WORK / f"go-{program}")]
+    built = WORK / f"go-{program}{''.join(flags)}"
+    output("go", "build", *flags, "-o", built, f"./{program}", cwd=HERE / "go")
+    return [str(built)]
 
 
 def maven_class_path(profile: str) -> str:

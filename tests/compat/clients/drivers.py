@@ -15,6 +15,8 @@ are milliseconds. A result is "" for success, "timeout", "compacted", or any oth
 | cancel | | The wait is abandoned |
 | close | | closed |
 | count | | threads: the threads or tasks that run beside the driver's loop |
+
+A `lock` with `detached` is never finished, so a driver need not keep a thread for it.
 """
 
 import json

@@ -15,13 +15,14 @@ import builds
 import election
 import libraries
 import settings
+import storm
 from cluster import Failed
 from drivers import Stage, same
 from members import output
 from scenarios import SCENARIOS
 from workshop import Unavailable, skip
 
-PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election"]
+PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 RULES = [str(number) for number in range(1, 15)]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
@@ -114,6 +115,8 @@ def clients(names: list[str]) -> dict[str, str]:
             waiting[f"etcd's client fails {title}"] = partial(control, title)
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
+    if commands and "storm" in parts:
+        alone["storm"] = partial(storm.quick, list(commands))
     return results | run(busy, 3) | run(alone, 1) | run(waiting, 10)
 
 

@@ -55,6 +55,7 @@ class Members:
             "--election-timeout-ms-min=1500",
             "--election-timeout-ms-max=2000",
         ]
+        self.own_flags: list[list[str]] = [[] for _ in self.all]
         has_memory = Path("/dev/shm").is_dir() and shutil.disk_usage("/dev/shm").free > 1 << 30
         disks = tempfile.TemporaryDirectory(dir="/dev/shm" if has_memory else directory)
         self.disks = Path(cleanups.enter_context(disks))
@@ -84,6 +85,7 @@ class Members:
                 f"--peer-listen={self.peers[member]} --disk-reserve-bytes=1048576"
             )
             command = [self.program, *flags.split(), f"--data-dir={self.data(member)}", *self.flags]
+            command += self.own_flags[member]
             with (self.directory / f"member{member}.log").open("ab") as log:
                 self.processes[member] = subprocess.Popen(
                     command, env=self.environment, stdin=subprocess.PIPE, stdout=log, stderr=log

@@ -1,5 +1,5 @@
-// Without arguments, a driver on etcd's client, which shows that the suite can fail. With THREADS
-// and ROUNDS, it measures locks with that client and with ours.
+// Without arguments, a driver on etcd's client, for the storm and to show that the suite can fail.
+// With THREADS and ROUNDS, it measures locks with that client and with ours.
 package main
 
 import (
@@ -64,6 +64,7 @@ func drive(client *etcd.Client) {
 		var next struct {
 			Do, ID, Name string
 			TTL          int
+			Detached     bool
 		}
 		if input.Decode(&next) != nil {
 			return
@@ -73,18 +74,41 @@ func drive(client *etcd.Client) {
 		}
 		switch next.Do {
 		case "lock", "lead":
-			session := must(concurrency.NewSession(client, concurrency.WithTTL(next.TTL/1000)))
-			mutex := concurrency.NewMutex(session, next.Name)
-			must(0, mutex.Lock(ctx))
-			sessions[next.ID] = session
-			say("acquired", must(client.Get(ctx, mutex.Key())).Kvs[0].CreateRevision)
-			context.AfterFunc(session.Ctx(), func() { say("lost", true) })
+			if next.Detached {
+				go lock(client, next.Name, next.TTL, say)
+			} else {
+				sessions[next.ID] = lock(client, next.Name, next.TTL, say)
+			}
+		case "watch":
+			go watch(client, next.Name, say)
 		case "check":
 			say("held", sessions[next.ID].Ctx().Err() == nil)
 		case "count":
 			say("threads", len(sessions))
 		}
 	}
+}
+
+func lock(client *etcd.Client, name string, ttlMs int, say func(string, any)) *concurrency.Session {
+	session := must(concurrency.NewSession(client, concurrency.WithTTL(ttlMs/1000)))
+	mutex := concurrency.NewMutex(session, name)
+	must(0, mutex.Lock(ctx))
+	say("acquired", must(client.Get(ctx, mutex.Key())).Kvs[0].CreateRevision)
+	context.AfterFunc(session.Ctx(), func() { say("lost", true) })
+	return session
+}
+
+// watch expects no keys at its start, and one key in each revision.
+func watch(client *etcd.Client, prefix string, say func(string, any)) {
+	changes := client.Watch(ctx, prefix, etcd.WithPrefix())
+	say("snapshot", 0)
+	var last etcd.WatchResponse
+	for last = range changes {
+		for _, event := range last.Events {
+			say("change", []int64{event.Kv.ModRevision, 1})
+		}
+	}
+	say("ended", fmt.Sprint(last.Err()))
 }
 
 func must[T any](value T, err error) T {
