@@ -102,6 +102,11 @@ impl FreeSpace {
         self.inner.free.load(Ordering::Acquire)
     }
 
+    /// Bytes that were free beyond the reserve at the last check.
+    pub fn spare_bytes(&self) -> u64 {
+        self.free_bytes().saturating_sub(self.inner.reserve)
+    }
+
     /// Whether the reserve would still be free after writing a file of this size, according to the
     /// last check.
     pub fn holds(&self, bytes: u64) -> bool {
@@ -167,6 +172,11 @@ impl FreeSpace {
         asked.inspect_err(|error| tracing::warn!(%error, "can't read the free disk space")).ok()
     }
 
+    async fn lacks_inodes(&self) -> bool {
+        let place = self.inner.place.clone();
+        blocking(move || lacks_inodes(&place)).await.unwrap_or(false)
+    }
+
     fn found(&self, free: u64) -> Option<Transition> {
         let inner = &self.inner;
         inner.free.store(free, Ordering::Release);
@@ -185,7 +195,7 @@ impl FreeSpace {
         loop {
             let free = self.free_bytes();
             match transition {
-                Some(Transition::Full) if free == 0 && lacks_inodes(&self.inner.place) => {
+                Some(Transition::Full) if free == 0 && self.lacks_inodes().await => {
                     tracing::error!(
                         "the disk is full, because it has no free inodes (see df -i): this node refuses entries and \
                          gives up leadership until files are deleted"

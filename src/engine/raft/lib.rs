@@ -9,6 +9,7 @@
 mod abdication;
 mod admin;
 mod alarms;
+mod bulky;
 #[cfg(not(madsim))]
 pub mod check;
 pub mod codec;
@@ -57,6 +58,7 @@ mod stall;
 mod standstill;
 mod state_machine;
 mod successor;
+mod transfers;
 pub mod types;
 mod unsafe_founding;
 mod upkeep;
@@ -65,6 +67,7 @@ mod watch;
 pub use engine::memory::MemoryDisk;
 pub use errors::{BootstrapError, StartError};
 pub use failure::{Ending, Failure};
+pub use growth::Scaling;
 pub use log_store::LogStore;
 pub use node::Node;
 pub use settings::{DataPlace, NodeSettings};

@@ -70,7 +70,7 @@ impl Reclaimer {
     async fn run(&self) {
         loop {
             Runtime::sleep(POLL_EVERY).await;
-            if !self.is_due() {
+            if !self.is_due().await {
                 continue;
             }
             let (log_bytes, free_before) = (self.log.disk_bytes(), self.space.free_bytes());
@@ -81,7 +81,7 @@ impl Reclaimer {
             if free > free_before {
                 tracing::info!(free_before, free, "disk space is short, so this member trimmed its log and snapshots");
             }
-            if self.log.disk_bytes() >= log_bytes && self.is_due() {
+            if self.log.disk_bytes() >= log_bytes && self.is_due().await {
                 Runtime::sleep(RETRY_PAUSE).await;
             }
         }
@@ -91,9 +91,9 @@ impl Reclaimer {
         self.replica.read(&Stats).map_or(0, |stats| stats.bytes)
     }
 
-    fn is_due(&self) -> bool {
+    async fn is_due(&self) -> bool {
         if self.space.is_full() {
-            return self.log.disk_bytes() > LOG_BYTES_MIN || self.snapshots.previous_covered().is_some();
+            return self.log.disk_bytes() > LOG_BYTES_MIN || self.snapshots.read_previous_covered().await.is_some();
         }
         !self.space.holds(self.state_bytes()) && self.log.disk_bytes() > LOG_BYTES_EARLY
     }
@@ -107,10 +107,21 @@ impl Reclaimer {
         self.space.lend_reserve(false);
         if let Some(covered) = self.keep_one_snapshot().await? {
             self.log.keep_above(covered);
-            self.raft.trigger().purge_log(covered).await.map_err(io::Error::other)?;
-            wait_for(|| self.log.purged() >= Some(covered)).await;
+            if !self.purge(covered).await? {
+                // A member that falls ever further behind would delay the purge for ever.
+                self.log.stop_sending_up_to(covered);
+                self.purge(covered).await?;
+            }
         }
         self.log.shrink(self.space.refresh().await).await
+    }
+
+    /// Returns whether the purge was done in time.
+    async fn purge(&self, last: u64) -> io::Result<bool> {
+        let is_purged = || self.log.purged() >= Some(last);
+        self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
+        wait_for(is_purged).await;
+        Ok(is_purged())
     }
 
     async fn keep_one_snapshot(&self) -> io::Result<Option<u64>> {

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration}
 use openraft::{Config, SnapshotPolicy};
 use ringfence_listen::TlsFiles;
 
-use super::{StartError, engine::memory::MemoryDisk};
+use super::{StartError, engine::memory::MemoryDisk, growth::Scaling};
 
 /// The longest that a snapshot may take to reach a member. A transfer that stalls ends much sooner.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -66,6 +66,8 @@ pub struct NodeSettings {
     /// The next snapshot is built once this many bytes have been appended to the log, even if there
     /// are few entries. This bounds disk usage and startup time when entries are large.
     pub snapshot_bytes: u64,
+    /// Says which of those two limits grow with the snapshot's size.
+    pub snapshot_scaling: Scaling,
     /// The number of entries that stay in the log although a snapshot covers them, so that a
     /// slightly lagging member can catch up without the snapshot.
     pub keep_entries: u64,
@@ -111,6 +113,7 @@ impl NodeSettings {
             leader_priority: 0,
             snapshot_entries: 100_000,
             snapshot_bytes: 64 << 20,
+            snapshot_scaling: Scaling::default(),
             keep_entries: 10_000,
             disk_reserve_bytes: 64 << 20,
             level: ringfence_core::levels::LEVEL_NEWEST,
@@ -134,7 +137,11 @@ impl NodeSettings {
             election_timeout_max: self.election_timeout_ms_max,
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
-            snapshot_policy: SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
+            // openraft's limit is fixed, so only `upkeep` can follow one that grows.
+            snapshot_policy: match self.snapshot_scaling.entries {
+                true => SnapshotPolicy::Never,
+                false => SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
+            },
             // Turn off openraft's own purging, so that only `upkeep` purges. Otherwise openraft
             // might try to purge up to a lower index than `upkeep` already has, and openraft treats
             // that as a bug.

@@ -116,7 +116,9 @@ pub fn open(settings: &NodeSettings, failure: Arc<Failure>) -> Result<Disk, Star
     let identity = identity.map_or_else(|| write_identity(&*engine, settings), Ok).map_err(at)?;
     snapshots.remove_unfinished().map_err(at)?;
     let stall = Stall::default();
-    let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.id);
+    let growth = Growth::new(settings.snapshot_entries, settings.snapshot_bytes, settings.snapshot_scaling);
+    growth.scale(snapshots.plain_bytes(), free_space.spare_bytes());
+    growth.start(settings.id, scan.after(covered.unwrap_or(0)));
     snapshots.replace_through(growth.clone());
     let log = LogStore::open(engine, scan, failure, growth.clone(), free_space.clone(), stall.clone()).map_err(at)?;
     let identity = StoredIdentity::new(identity, log.clone());

@@ -19,6 +19,7 @@ use std::{
     ops::Range,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
@@ -59,6 +60,8 @@ pub struct DiskEngine {
     log: Mutex<Log>,
     /// The database's directory.
     path: PathBuf,
+    /// The file's size after the last sync. Status requests must not wait for the disk.
+    bytes: AtomicU64,
 }
 
 struct Log {
@@ -105,7 +108,17 @@ impl DiskEngine {
         }
         database.prepare()?;
         remove_copy(path)?;
-        Ok(Self { log: Mutex::new(Log { database, marker, open_files: OpenFiles::of(path)? }), path: path.to_owned() })
+        let log = Mutex::new(Log { database, marker, open_files: OpenFiles::of(path)? });
+        let engine = Self { log, path: path.to_owned(), bytes: AtomicU64::new(0) };
+        engine.measure();
+        Ok(engine)
+    }
+
+    /// Reads the file's size, and remembers it.
+    fn measure(&self) -> u64 {
+        let bytes = fs::metadata(self.path.join("db")).map_or(0, |file| file.len());
+        self.bytes.store(bytes, Ordering::Relaxed);
+        bytes
     }
 
     /// Deletes an older release's `log.tail`, which [`Self::open`] has copied into the database.
@@ -195,7 +208,9 @@ impl LogEngine for DiskEngine {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.log.lock().sync()
+        self.log.lock().sync()?;
+        self.measure();
+        Ok(())
     }
 
     fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
@@ -205,6 +220,7 @@ impl LogEngine for DiskEngine {
         // durable with the next batch, or when the write budget forces a sync.
         if next == indexes.end {
             log.sync()?;
+            self.measure();
         }
         Ok(next)
     }
@@ -213,7 +229,7 @@ impl LogEngine for DiskEngine {
     /// database, and exchanges the two directories atomically. After a crash, either one is whole.
     fn shrink(&self, first: u64, room: u64) -> io::Result<()> {
         let (mut log, copy) = (self.log.lock(), beside(&self.path, ".new"));
-        if self.path.is_symlink() || !log.database.copy_fits(first, room.min(self.disk_bytes() / 2))? {
+        if self.path.is_symlink() || !log.database.copy_fits(first, room.min(self.measure() / 2))? {
             return Ok(());
         }
         log.sync()?;
@@ -229,6 +245,7 @@ impl LogEngine for DiskEngine {
         log.database = Database::open(&self.path)?;
         log.open_files = OpenFiles::of(&self.path)?;
         log.sync()?;
+        self.measure();
         remove_copy(&self.path)?;
         give_to_owner()
     }
@@ -259,8 +276,7 @@ impl LogEngine for DiskEngine {
     }
 
     fn disk_bytes(&self) -> u64 {
-        // Don't take the log's lock, so that status requests are answered while the disk stalls.
-        fs::metadata(self.path.join("db")).map_or(0, |file| file.len())
+        self.bytes.load(Ordering::Relaxed)
     }
 }
 

@@ -73,6 +73,8 @@ struct Shared {
     /// snapshot. If the newest snapshot is damaged, the state is rebuilt from the second-newest
     /// snapshot and those entries.
     floor: AtomicU64,
+    /// Replication streams treat the entries below this index as purged.
+    sendable: AtomicU64,
     growth: Arc<Growth>,
     free_space: FreeSpace,
     stall: Stall,
@@ -137,8 +139,8 @@ impl LogStore {
         let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
         let index = Arc::new(Mutex::new(index));
         let storage = Storage::start(Worker::new(engine.clone(), failure, stall.clone(), first, index.clone()))?;
-        let floor = AtomicU64::new(u64::MAX);
-        Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, growth, free_space, stall }) })
+        let (floor, sendable) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
+        Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, sendable, growth, free_space, stall }) })
     }
 
     /// The index of the last purged entry.
@@ -185,6 +187,12 @@ impl LogStore {
     /// Protects entries above this index from purging.
     pub fn keep_above(&self, index: u64) {
         self.shared.floor.store(index, Ordering::Release);
+    }
+
+    /// Ends the replication streams that need entries up to this index, so that a purge of those
+    /// entries no longer waits for them.
+    pub fn stop_sending_up_to(&self, index: u64) {
+        self.shared.sendable.fetch_max(index + 1, Ordering::AcqRel);
     }
 
     /// In simulation, waits as long as writing and syncing a file would take. The simulated disk
@@ -260,22 +268,28 @@ impl LogStore {
     /// them.
     async fn read_disk(&self, wanted: Range<u64>, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
         let (engine, indexes) = (self.shared.engine.clone(), wanted.clone());
-        let records = blocking(move || engine.read(indexes, bytes_max)).await??;
-        let mut entries = Vec::with_capacity(records.len());
-        let mut bytes = 0;
-        for (expected, (index, record)) in (wanted.start..).zip(&records) {
-            if *index != expected {
-                return Err(missing(expected));
-            }
-            bytes += record.len();
-            entries.push(record::open_entry(*index, record)?);
-        }
+        let (mut entries, bytes) = blocking(move || read_entries(&*engine, indexes, bytes_max)).await??;
         let next = wanted.start + entries.len() as u64;
         if next == wanted.end && next < end && bytes < bytes_max {
             entries.extend(self.shared.index.lock().cache.read(next..end, bytes_max - bytes));
         }
         Ok(entries)
     }
+}
+
+/// Reads and decodes consecutive entries, and also returns their size. This call blocks.
+fn read_entries(engine: &dyn LogEngine, indexes: Range<u64>, bytes_max: usize) -> io::Result<(Vec<LogEntry>, usize)> {
+    let records = engine.read(indexes.clone(), bytes_max)?;
+    let mut entries = Vec::with_capacity(records.len());
+    let mut bytes = 0;
+    for (expected, (index, record)) in indexes.zip(&records) {
+        if *index != expected {
+            return Err(missing(expected));
+        }
+        bytes += record.len();
+        entries.push(record::open_entry(*index, record)?);
+    }
+    Ok((entries, bytes))
 }
 
 fn begins_at(entries: &[LogEntry], index: u64) -> bool {
@@ -321,6 +335,10 @@ impl RaftLogReader<TypeConfig> for LogStore {
     /// an older replication command while a snapshot is being sent. Returning only the later
     /// entries would leave a gap in the follower's log.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, io::Error> {
+        let end_stream = || NEXT_ENTRY_PURGED.try_with(|purged| purged.store(true, Ordering::Release)).is_ok();
+        if start < self.shared.sendable.load(Ordering::Acquire) && end_stream() {
+            return Ok(Vec::new());
+        }
         let entries = self.read(start, end, REPLICATE_BYTES_MAX).await?;
         if begins_at(&entries, start) {
             return Ok(entries);
@@ -328,7 +346,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if self.purged().is_some_and(|purged| purged >= start) {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::PURGED_UNDER_READER);
-            let _ = NEXT_ENTRY_PURGED.try_with(|purged| purged.store(true, Ordering::Release));
+            end_stream();
         }
         Ok(Vec::new())
     }

@@ -42,6 +42,11 @@ impl Scan {
         Self::visiting(engine, |_| {})
     }
 
+    /// Returns the number of entries after `index`, and about their size in bytes.
+    pub fn after(&self, index: u64) -> (u64, u64) {
+        (self.last.map_or(0, |last| last.index.saturating_sub(index)), self.sizes.after(index))
+    }
+
     /// Scans the log like [`Scan::of`], and also passes each entry to `visit`, in order.
     ///
     /// # Errors

@@ -43,6 +43,12 @@ impl Sizes {
         }
     }
 
+    /// Returns the size of the entries after `index`, accurate to one step.
+    pub fn after(&self, index: u64) -> u64 {
+        let upto = self.steps.partition_point(|(last, _)| *last <= index);
+        self.total - upto.checked_sub(1).and_then(|step| self.steps.get(step)).map_or(0, |(_, total)| *total)
+    }
+
     /// Returns the lowest index such that the entries after it, up to `last`, fit into `bytes`. The
     /// result is accurate to one step. Returns `None` if all entries fit.
     pub fn before(&self, last: u64, bytes: u64) -> Option<u64> {
@@ -67,6 +73,7 @@ mod tests {
         assert_eq!(sizes.before(10, 10 * STEP_BYTES), None);
         assert_eq!(sizes.before(10, u64::MAX), None);
         assert_eq!(sizes.before(10, 0), Some(10));
+        assert_eq!([0, 7, 10].map(|index| sizes.after(index) / STEP_BYTES), [10, 3, 0]);
         sizes.purge(4);
         assert_eq!(sizes.before(10, 3 * STEP_BYTES), Some(7));
         sizes.truncate(9);

@@ -35,11 +35,12 @@ use super::{
 use crate::{
     alarms::{Alarms, alarm},
     codec,
-    participation::{Participation, Stage},
+    participation::{Participation, Stage, stage_of},
     replaced::records::DiskRecords,
     runtime::{Runtime, without_outer_timeout},
     snapshots::{SnapshotFile, Snapshots},
-    types::{Addresses, TypeConfig, Vote},
+    transfers::{Kind, Transfers},
+    types::{Addresses, LogId, TypeConfig, Vote},
 };
 
 type RpcError = RPCError<TypeConfig>;
@@ -54,6 +55,10 @@ const BACKOFF_MAX: Duration = Duration::from_millis(400);
 /// In that time a stuck leader gives way, and the others elect.
 const HELD_BACK_TIMEOUTS: u32 = 5;
 
+/// From this size on, the leader makes sure that a member needs and can take a snapshot before it
+/// reads and sends the file. For a smaller file, asking costs about as much as trying.
+const LARGE_SNAPSHOT_BYTES: u64 = 1 << 20;
+
 /// How long the alarm stays raised after a follower has lost entries. This is long enough for an
 /// alert to reach an operator.
 const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
@@ -65,6 +70,8 @@ pub struct Network {
     pub pool: Pool,
     /// The source of the snapshots to send.
     pub snapshots: Snapshots,
+    /// Records the snapshots that are sent, so that the entries after them stay.
+    pub transfers: Transfers,
     /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
     pub participation: Participation,
     /// Says which disks were replaced.
@@ -123,9 +130,21 @@ impl Network {
             origin: self.participation.origin(),
             ..pb::SnapshotStart::default()
         };
+        // openraft doesn't know of this transfer. If a purge passed the last entry that it has seen
+        // at the member, it would send a snapshot of its own.
+        let keeps_all = self.has_large_snapshot();
+        let transfer = self.transfers.begin(target, Kind::Readmission, snapshot.meta.last_log_id, keeps_all);
         let answered = send_snapshot(client, header, self.snapshots.clone(), snapshot.snapshot).await;
         let answered = answered.map_err(|status| reason(&status))?;
-        if answered == vote { Ok(()) } else { Err(format!("the member has seen a newer vote: {answered}")) }
+        if answered != vote {
+            return Err(format!("the member has seen a newer vote: {answered}"));
+        }
+        transfer.installed(vote);
+        Ok(())
+    }
+
+    fn has_large_snapshot(&self) -> bool {
+        self.snapshots.disk_bytes() >= LARGE_SNAPSHOT_BYTES
     }
 }
 
@@ -211,6 +230,52 @@ impl Link {
     ) -> Result<T, RpcError> {
         let timeout = option.soft_ttl() + self.network.reply_timeout * 2;
         self.record_attempt(without_outer_timeout(within(timeout, call)).await)
+    }
+
+    /// Sends a snapshot that openraft asks for, and returns the member's vote.
+    async fn replicate_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, Box<SnapshotFile>>,
+    ) -> Result<Vote, Status> {
+        let (Network { pool, snapshots, transfers, .. }, last) = (&self.network, snapshot.meta.last_log_id);
+        let transfer = transfers.begin(self.target, Kind::Replication, last, false);
+        let answer = if self.network.has_large_snapshot() && !self.needs_snapshot(vote, last).await? {
+            vote
+        } else {
+            let (sender, client) = (self.sender(), pool.client(&self.address, Lane::Bulk)?);
+            let header = pb::SnapshotStart { sender, vote: Some(codec::vote_to(&vote)), ..Default::default() };
+            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot).await?
+        };
+        if answer == vote {
+            transfer.installed(vote);
+        }
+        Ok(answer)
+    }
+
+    /// Returns false if the member's readmission gives it all entries up to `last`. Waits for a
+    /// readmission in progress.
+    ///
+    /// # Errors
+    /// If the member can't take a snapshot now. openraft retries several times a second, and each
+    /// attempt would verify the whole file.
+    async fn needs_snapshot(&self, vote: Vote, last: Option<LogId>) -> Result<bool, Status> {
+        let Network { pool, transfers, reply_timeout, .. } = &self.network;
+        while transfers.is_readmitting(self.target) {
+            Runtime::sleep(BACKOFF_MIN).await;
+        }
+        if transfers.take_readmitted(self.target, vote, last) {
+            return Ok(false);
+        }
+        let member = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout * 5 };
+        let answer = member.ask_status().await.map_err(|error| Status::unavailable(error.reason()))?;
+        if stage_of(answer.stage) == Stage::Blank {
+            return Err(Status::failed_precondition("the member has an empty disk, and awaits its readmission"));
+        }
+        if answer.status.is_some_and(|status| status.disk_full) {
+            return Err(Status::resource_exhausted("the member's disk is full"));
+        }
+        Ok(true)
     }
 
     async fn probe(
@@ -390,14 +455,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.expect_may_send().await.map_err(|status| streaming_error(&status))?;
-        let client = self.network.pool.client(&self.address, Lane::Bulk).map_err(|status| streaming_error(&status))?;
-        let snapshots = self.network.snapshots.clone();
-        let header = pb::SnapshotStart {
-            sender: self.sender(),
-            vote: Some(codec::vote_to(&vote)),
-            ..pb::SnapshotStart::default()
-        };
-        let sending: BoxFuture<'static, _> = Box::pin(send_snapshot(client, header, snapshots, snapshot.snapshot));
+        let sending: BoxFuture<'_, _> = Box::pin(self.replicate_snapshot(vote, snapshot));
         let sending = Runtime::timeout(option.soft_ttl(), sending);
         let sent = match Runtime::select2(cancel, sending).await {
             openraft_rt::Select2::First(closed) => return Err(StreamingError::Closed(closed)),

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     admin::Administrator,
+    bulky::Bulky,
     codec::{self, DecodeError},
     comparison::Comparison,
     eligibility::Eligibility,
@@ -249,7 +250,7 @@ impl pb::peer_server::Peer for PeerService {
         let unfinished = receive(&self.snapshots, &mut chunks, start.bytes).await?;
         #[cfg(madsim)]
         ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::SnapshotReceived);
-        let received = blocking(move || unfinished.receive()).await;
+        let received = blocking(move || unfinished.into_inner().receive()).await;
         let (meta, file) = received.map_err(|error| Status::data_loss(format!("the snapshot is refused: {error}")))?;
         let snapshot = Snapshot { meta, snapshot: file };
         let answer =
@@ -418,9 +419,9 @@ async fn receive(
     snapshots: &Snapshots,
     chunks: &mut Streaming<pb::SnapshotChunk>,
     bytes: u64,
-) -> Result<Unfinished, Status> {
+) -> Result<Bulky<Unfinished>, Status> {
     let snapshots = snapshots.clone();
-    let mut unfinished = blocking(move || snapshots.begin()).await.map_err(|error| disk(&error))?;
+    let mut unfinished = blocking(move || snapshots.begin().map(Bulky::new)).await.map_err(|error| disk(&error))?;
     while let Some(chunk) = chunks.message().await? {
         let Some(pb::snapshot_chunk::Chunk::Data(data)) = chunk.chunk else {
             return Err(Status::invalid_argument("a snapshot stream must continue with data messages"));

@@ -12,6 +12,7 @@ use tonic::{Request, Status, transport::Channel};
 
 use super::{SNAPSHOT_CHUNK_BYTES, traffic::transfer_time};
 use crate::{
+    bulky::Bulky,
     codec,
     runtime::Runtime,
     snapshots::{SnapshotFile, Snapshots},
@@ -32,7 +33,7 @@ pub async fn send_snapshot(
     snapshots: Snapshots,
     file: Box<SnapshotFile>,
 ) -> Result<Vote, Status> {
-    let opened = blocking(move || snapshots.bytes(&file)).await;
+    let opened = blocking(move || snapshots.bytes(&file).map(|(input, bytes)| (Bulky::new(input), bytes))).await;
     let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
     #[cfg(madsim)]
     let target = header.sender.map_or(0, |sender| sender.to);
@@ -74,13 +75,13 @@ async fn while_progressing<T>(
     }
 }
 
-/// The snapshot file that is being sent.
-struct Input(Box<dyn Read + Send>);
+/// The snapshot file that is being sent. Closing a file that was pruned meanwhile takes long.
+struct Input(Bulky<Box<dyn Read + Send>>);
 
 async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
     let read = blocking(move || {
         let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);
-        let read = (&mut input.0).take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut data);
+        let read = (&mut *input.0).take(SNAPSHOT_CHUNK_BYTES as u64).read_to_end(&mut data);
         read.map(|_| (input, Bytes::from(data)))
     });
     match read.await {

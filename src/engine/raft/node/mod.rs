@@ -48,9 +48,10 @@ use super::{
     snapshots::Snapshots,
     stall::Stall,
     state_machine::{StateMachine, checkpoints::Checkpoints},
+    transfers::Transfers,
     types::{Addresses, TypeConfig},
     unsafe_founding::FoundingCheck,
-    upkeep::{self, Retention},
+    upkeep::{Retention, Upkeep},
 };
 
 /// The longest pause between attempts to reach a member. It bounds the delay in noticing that the
@@ -111,10 +112,11 @@ impl Inner {
             Runtime::spawn(self.meeting.clone().run());
         }
         Runtime::spawn(sharing.clone().run());
+        let transfers = network.transfers.clone();
         Runtime::spawn(Readmission { administrator, network, sharing, silence }.run());
         let kept = Retention { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
-        let (log, snapshots) = (self.log.clone(), self.snapshots.clone());
-        Runtime::spawn(upkeep::keep_short(growth, kept, raft(), log, snapshots, stopping()));
+        let (log, snapshots, free_space) = (self.log.clone(), self.snapshots.clone(), self.free_space.clone());
+        Runtime::spawn(Upkeep { growth, kept, raft: raft(), log, snapshots, transfers, free_space }.run(stopping()));
         if self.free_space.is_bounded() {
             Runtime::spawn(self.free_space.clone().watch(self.eligibility.clone(), stopping()));
         }
@@ -178,8 +180,8 @@ impl Node {
         // A restored member may be its cluster's only voter, and must look for a second cluster
         // before it elects itself.
         config.enable_elect = participation.origin().is_none();
-        let (snapshots, alarms) = (disk.snapshots.clone(), Alarms::default());
-        let network = Network { pool, snapshots, participation, disks, reply_timeout: patience, alarms };
+        let (snapshots, transfers, alarms) = (disk.snapshots.clone(), Transfers::default(), Alarms::default());
+        let network = Network { pool, snapshots, transfers, participation, disks, reply_timeout: patience, alarms };
         let machine = StateMachine::new(replica.clone(), &disk, settings.level);
         let checkpoints = machine.checkpoints();
         let raft = Raft::new(settings.id, Arc::new(config), network.clone(), disk.log.clone(), machine).await;

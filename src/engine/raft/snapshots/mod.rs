@@ -19,7 +19,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use ringfence_core::State;
+use ringfence_core::{State, query::Stats};
+use ringfence_replica::blocking;
 
 pub mod files;
 pub mod format;
@@ -27,6 +28,7 @@ pub mod format;
 use files::{FileWriter, Files};
 
 use super::{
+    bulky::discard,
     engine::{
         Flaw,
         rules::{Rule, kept},
@@ -37,6 +39,8 @@ use super::{
 
 /// The number of snapshots to keep.
 const KEEP: usize = 2;
+/// About the bytes of a key's record beside its key and value.
+const RECORD_BYTES: u64 = 64;
 /// The suffix of files that are still being written.
 const UNFINISHED: &str = ".tmp";
 /// The suffix of damaged snapshots that were set aside.
@@ -57,6 +61,15 @@ pub struct SnapshotFile {
     received: Option<Unfinished>,
 }
 
+impl Drop for SnapshotFile {
+    /// A received snapshot that isn't installed has a whole state to free, and a file to remove.
+    fn drop(&mut self) {
+        if let Some(received) = self.received.take() {
+            discard((received, self.state.take()));
+        }
+    }
+}
+
 /// The snapshot directory. Clones share it. Its calls block.
 #[derive(Clone)]
 pub struct Snapshots {
@@ -69,6 +82,8 @@ struct Current {
     meta: SnapshotMeta,
     name: String,
     bytes: u64,
+    /// See [`Snapshots::plain_bytes`].
+    plain_bytes: u64,
     state: Option<State>,
 }
 
@@ -115,7 +130,7 @@ impl Snapshots {
             let (mut input, bytes) = files.open(&name)?;
             match format::read(&mut *input, cluster) {
                 Ok((meta, state)) => {
-                    let current = Current { meta, name, bytes, state: Some(state) };
+                    let current = Current { meta, name, bytes, plain_bytes: plain_bytes(&state), state: Some(state) };
                     *snapshots.inner.current.lock() = Some(current);
                     break;
                 }
@@ -153,15 +168,13 @@ impl Snapshots {
 
     /// Records a file as the newest. If the file is already the newest, drops its cached state to
     /// free the memory, and returns false.
-    fn set_current(&self, meta: &SnapshotMeta, name: &str) -> io::Result<bool> {
-        let mut current = self.inner.current.lock();
-        if let Some(current) = current.as_mut().filter(|current| current.name == name) {
-            current.state = None;
-            return Ok(false);
-        }
+    fn set_current(&self, meta: &SnapshotMeta, name: &str, state: &State) -> io::Result<bool> {
+        // The runtime's workers take this lock, so open the file and drop the old state outside it.
         let (_, bytes) = self.inner.files.open(name)?;
-        *current = Some(Current { meta: meta.clone(), name: name.to_owned(), bytes, state: None });
-        Ok(true)
+        let new =
+            Current { meta: meta.clone(), name: name.to_owned(), bytes, plain_bytes: plain_bytes(state), state: None };
+        let old = self.inner.current.lock().replace(new);
+        Ok(old.is_none_or(|old| old.name != name))
     }
 
     /// Writes a snapshot, which is durable when this returns. Removes all older snapshots but the
@@ -173,7 +186,7 @@ impl Snapshots {
         let mut unfinished = self.begin()?;
         format::write(&mut unfinished.out, self.inner.cluster, meta, state)?;
         let name = unfinished.finish(meta)?;
-        self.set_current(meta, &name)?;
+        self.set_current(meta, &name, state)?;
         self.prune(KEEP)?;
         Ok(Box::new(SnapshotFile { home: self.clone(), name, state: None, received: None }))
     }
@@ -205,7 +218,7 @@ impl Snapshots {
         if let Some(mut received) = file.received.take() {
             file.name = received.finish(meta)?;
         }
-        if self.set_current(meta, &file.name)? {
+        if self.set_current(meta, &file.name, &state)? {
             self.prune(1)?;
         }
         Ok(state)
@@ -288,6 +301,12 @@ impl Snapshots {
         self.inner.current.lock().as_ref().map_or(0, |current| current.bytes)
     }
 
+    /// About the size of the newest snapshot before compression, which decides what writing it
+    /// costs.
+    pub fn plain_bytes(&self) -> u64 {
+        self.inner.current.lock().as_ref().map_or(0, |current| current.plain_bytes.max(current.bytes))
+    }
+
     /// Removes all intact snapshots but the newest `keep`.
     fn prune(&self, keep: usize) -> io::Result<()> {
         let Some(current) = self.inner.current.lock().as_ref().map(|current| current.name.clone()) else {
@@ -366,6 +385,10 @@ impl Drop for Unfinished {
     }
 }
 
+fn plain_bytes(state: &State) -> u64 {
+    state.read(&Stats).map_or(0, |stats| stats.bytes + stats.keys * RECORD_BYTES)
+}
+
 /// The file name for a snapshot. Names sort by the last index that they cover.
 fn name(last: Option<&LogId>) -> String {
     let (index, term) = last.map_or((0, 0), |last| (last.index, last.leader_id.term));
@@ -402,6 +425,12 @@ impl Snapshots {
         let mut covered: Vec<u64> = names.iter().filter_map(|name| covered(name)).collect();
         covered.sort_unstable_by(|a, b| b.cmp(a));
         covered.get(1).copied()
+    }
+
+    /// Like [`Snapshots::previous_covered`], but doesn't block.
+    pub async fn read_previous_covered(&self) -> Option<u64> {
+        let snapshots = self.clone();
+        blocking(move || snapshots.previous_covered()).await.ok()?
     }
 }
 

@@ -4,7 +4,7 @@
 //! The state lives in memory. At startup, openraft installs the newest snapshot and replays the log
 //! up to the last known commit index.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt};
 use openraft::{
@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use self::checkpoints::Checkpoints;
 use super::{
+    bulky::discard,
     disk::Disk,
     free_space::FreeSpace,
     growth::Growth,
@@ -30,6 +31,10 @@ use super::{
 pub mod checkpoints;
 #[cfg(madsim)]
 mod mistakes;
+
+/// After applying entries for this long, the state machine lets other tasks run, so that heartbeats
+/// and votes don't wait behind a backlog.
+const APPLY_SLICE: Duration = Duration::from_millis(2);
 
 /// Applies the log to the replica.
 pub struct StateMachine {
@@ -44,6 +49,8 @@ pub struct StateMachine {
     membership: StoredMembership,
     /// The newest feature level that this node understands.
     level: u32,
+    /// The time spent on applying entries since the last yield.
+    busy: Duration,
 }
 
 impl StateMachine {
@@ -61,6 +68,7 @@ impl StateMachine {
             last_applied: None,
             membership: StoredMembership::default(),
             level,
+            busy: Duration::ZERO,
         }
     }
 
@@ -136,6 +144,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     let begun = Instant::now();
                     let outcome = self.replica.apply_of(entry.log_id.leader_id.node_id, index, Some(&proposal.entry));
                     let time = begun.elapsed();
+                    self.busy += time;
                     ringfence_metrics::APPLY.took(time);
                     ringfence_metrics::APPLIED.add(index, time);
                     outcome
@@ -156,6 +165,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.store_instance(self.replica.instance()).await?;
             if let Some(responder) = responder {
                 responder.send(Applied { replies: outcome.replies });
+            }
+            if self.busy >= APPLY_SLICE {
+                self.busy = Duration::ZERO;
+                tokio::task::yield_now().await;
             }
         }
         Ok(())
@@ -179,6 +192,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             snapshots: self.snapshots.clone(),
             log: self.log.clone(),
             growth: self.growth.clone(),
+            free_space: self.free_space.clone(),
             meta: SnapshotMeta { last_log_id: self.last_applied, last_membership: self.membership.clone() },
             state,
         }
@@ -193,12 +207,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.log.file_written().await;
         #[cfg(madsim)]
         let restarted = self.install_by_mistake(meta, &state).await;
-        self.log.keep_above(self.snapshots.previous_covered().unwrap_or(u64::MAX));
+        self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
+        self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
         self.last_applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         let index = meta.last_log_id.map_or(0, |last| last.index);
         self.checkpoints.installed(index, state.hash());
+        // Keep the old state alive, or the replica would free it here, under its lock.
+        let old = self.replica.state();
         self.replica.install(index, state);
+        discard(old);
         #[cfg(madsim)]
         if restarted {
             self.apply_again_by_mistake(meta).await?;
@@ -219,6 +237,7 @@ pub struct Builder {
     snapshots: Snapshots,
     log: LogStore,
     growth: Arc<Growth>,
+    free_space: FreeSpace,
     meta: SnapshotMeta,
     state: State,
 }
@@ -229,11 +248,13 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, Box<SnapshotFile>>, io::Error> {
         #[cfg(madsim)]
         self.purge_first_by_mistake().await?;
-        let (snapshots, meta, state) = (self.snapshots.clone(), self.meta.clone(), self.state.clone());
+        // The writing thread also frees all that only this copy of the state still holds.
+        let (snapshots, meta, state) = (self.snapshots.clone(), self.meta.clone(), std::mem::take(&mut self.state));
         let snapshot = blocking(move || snapshots.write(&meta, &state)).await??;
         #[cfg(madsim)]
         self.log.file_written().await;
-        self.log.keep_above(self.snapshots.previous_covered().unwrap_or(u64::MAX));
+        self.log.keep_above(self.snapshots.read_previous_covered().await.unwrap_or(u64::MAX));
+        self.growth.scale(self.snapshots.plain_bytes(), self.free_space.spare_bytes());
         self.growth.snapshot_written();
         Ok(SnapshotOf::<TypeConfig, Box<SnapshotFile>> { meta: self.meta.clone(), snapshot })
     }

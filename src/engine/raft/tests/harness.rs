@@ -336,6 +336,7 @@ pub async fn network(pause: Duration) -> Network {
         disks: crate::replaced::records::DiskRecords::open(&disk).await,
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,
+        transfers: crate::transfers::Transfers::default(),
         participation,
         reply_timeout: PATIENCE,
     }

@@ -1,6 +1,7 @@
 //! Tests Raft together with everything below it: real loopback sockets, and real sled in temporary
 //! directories.
 
+mod catching_up;
 mod cluster;
 mod conformance;
 mod connection_attempts;

@@ -59,3 +59,14 @@ async fn reading_purged_entries_for_apply_fails() {
     let broken: Vec<_> = log.entries_stream(3..9).await.collect().await;
     assert!(matches!(&broken[..], [Err(error)] if error.to_string().contains("index 3")), "{broken:?}");
 }
+
+#[tokio::test]
+async fn a_stream_that_would_delay_an_urgent_purge_ends() {
+    let mut log = purged().await;
+    log.stop_sending_up_to(6);
+    for (start, entries, ends) in [(7, 3, false), (6, 0, true)] {
+        let ended = Arc::new(AtomicBool::new(false));
+        let found = NEXT_ENTRY_PURGED.scope(ended.clone(), log.limited_get_log_entries(start, 10)).await.unwrap();
+        assert_eq!((found.len(), ended.load(Ordering::Acquire)), (entries, ends));
+    }
+}

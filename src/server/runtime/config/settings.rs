@@ -189,8 +189,9 @@ impl Settings {
         let elections_ms = FOUNDING_WAIT_ELECTIONS * node.election_timeout_ms_max;
         node.listens_before_founding = Duration::from_millis(founding_wait_ms.unwrap_or(elections_ms));
         node.leader_priority = reader.number("leader_priority", 0..=100, "").map_or(0, |priority| priority as u32);
-        node.snapshot_entries =
-            reader.number("snapshot_entries", 100..=1_000_000_000, "").unwrap_or(node.snapshot_entries);
+        let snapshot_entries = reader.number("snapshot_entries", 100..=1_000_000_000, "");
+        node.snapshot_entries = snapshot_entries.unwrap_or(node.snapshot_entries);
+        node.snapshot_scaling.entries = snapshot_entries.is_none();
         let snapshot_bytes = reader.number("snapshot_bytes", 1 << 20..=1 << 40, " of bytes");
         node.keep_entries = reader.number("keep_entries", 0..=1_000_000_000, "").unwrap_or(node.keep_entries);
         node.disk_reserve_bytes =
@@ -208,7 +209,8 @@ impl Settings {
         settings
     }
 
-    /// Sets the two sizes that decide the disk usage. Their defaults shrink on a small volume.
+    /// Sets the two sizes that decide the disk usage. Their defaults shrink on a small volume, and
+    /// the default of `snapshot_bytes` grows with the state only up to the same share.
     ///
     /// The log's file takes about seven times `snapshot_bytes`. The history is in up to three
     /// snapshots, and in files of its own. So these shares leave almost half for the keys.
@@ -217,6 +219,8 @@ impl Settings {
             volume_bytes(&self.node.data).map_or(u64::MAX, |all| all.saturating_sub(self.node.disk_reserve_bytes));
         let share = |parts: u64| ((usable / parts) >> 20).max(1) << 20;
         self.node.snapshot_bytes = snapshot_bytes.unwrap_or(self.node.snapshot_bytes.min(share(32)));
+        self.node.snapshot_scaling.bytes = snapshot_bytes.is_none();
+        self.node.snapshot_scaling.bytes_max = share(32);
         self.history_bytes = history_bytes.unwrap_or(self.history_bytes.min(share(12)));
     }
 

@@ -316,6 +316,16 @@ fn files_are_read_as_editors_save_them() {
 }
 
 #[test]
+fn only_default_limits_grow_with_the_snapshot() {
+    for (line, expected) in
+        [("", (true, true)), ("snapshot_entries = 100000", (false, true)), ("snapshot_bytes = 67108864", (true, false))]
+    {
+        let scaling = read(&format!("{line}\n{GOOD}")).unwrap().node.snapshot_scaling;
+        assert_eq!((scaling.entries, scaling.bytes), expected, "{line}");
+    }
+}
+
+#[test]
 fn snapshot_bytes_reaches_the_raft_settings() {
     let settings = read(GOOD).unwrap();
     assert_eq!((settings.node.snapshot_bytes, settings.node.snapshot_bytes), (64 << 20, 64 << 20));
