@@ -8,11 +8,12 @@ use std::{
     process::Stdio,
 };
 
+use ringfence_client::{Op, Txn};
 use ringfence_harness::{
     TestCluster, binaries,
     cli::{Cli, next_line, printed},
     raw::text,
-    wait::within,
+    wait::{PATIENCE, within},
 };
 use serde_json::Value;
 use tokio::{io::AsyncWriteExt, process::Command};
@@ -177,6 +178,24 @@ async fn deleting_a_prefix_leaves_the_locks_under_it() {
     let (right, wrong) = (format!("app={token}"), "app=1".to_owned());
     assert_eq!(cli.fails(3, &["kv", "delete", "app/", "--prefix", "--holds", &wrong]).await["error"], "NOT_HELD");
     assert_eq!(cli.object(&["kv", "delete", "app/", "--to", "app0", "--holds", &right]).await["deleted"], 1);
+}
+
+#[tokio::test]
+async fn a_deletion_that_is_too_large_names_the_option_that_splits_it() {
+    let (cluster, cli) = Cli::with_cluster(1).await;
+    let client = cluster.client().await.with_deadline(PATIENCE);
+    for batch in 0..101 {
+        // With these values, even a part of the keys exceeds the limit for `--prev`.
+        let puts = (0..100).map(|number| Op::put(format!("jobs/{batch}/{number}"), vec![b'v'; 700]));
+        client.kv().txn(puts.fold(Txn::new(), Txn::then)).await.unwrap();
+    }
+    cli.text(&["kv", "put", "jobs0", "v"]).await;
+    let delete = ["--timeout", "60s", "kv", "delete", "jobs/", "--prefix"];
+    let refusal = cli.fails(1, &delete).await;
+    assert!(refusal["next"].as_str().unwrap().contains("--in-parts"), "{refusal}");
+    let deleted = cli.object(&[&delete[..], &["--in-parts", "--prev"]].concat()).await;
+    assert_eq!((deleted["deleted"].as_u64(), deleted["prev"].as_array().unwrap().len()), (Some(10_100), 10_100));
+    assert_eq!(cli.object(&["kv", "list", "jobs", "--count"]).await["count"], 1);
 }
 
 #[tokio::test]

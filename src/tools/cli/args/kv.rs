@@ -59,8 +59,10 @@ Examples:
 Deleting nothing is not an error. Claims of locks and elections are keys, too (NAME/SESSION): --prefix
 and --to skip them, and report how many were skipped. To delete a claim, use `ringfence lock release`.
 
-A deletion is atomic, and covers at most 10000 keys. It is split into several revisions, from the last key
-backwards, if more than 127 claims are among the keys, or for more than 10000 ZooKeeper nodes:
+A deletion is atomic, and covers at most 10000 keys. --in-parts deletes more, in several revisions, from the
+last key backwards. That also happens by itself if more than 127 claims are among the keys, or for more than
+10000 ZooKeeper nodes:
+  ringfence kv delete jobs/ --prefix --in-parts    any number of keys
   ringfence kv delete zk/queue/ --prefix           all nodes below /queue")]
     Delete(DeleteArgs),
     /// Show the versions of one key, newest first, back to the last compaction.
@@ -221,6 +223,10 @@ pub struct DeleteArgs {
     /// Delete the range from KEY (inclusive) to this key (exclusive).
     #[arg(long, value_name = "END")]
     pub to: Option<OsString>,
+    /// If the keys are too many for one deletion, delete them in several revisions. A failure then
+    /// leaves the first keys in place.
+    #[arg(long)]
+    pub in_parts: bool,
     /// Print the deleted keys.
     #[arg(long)]
     pub prev: bool,

@@ -121,9 +121,10 @@ async fn delete(context: &Context, args: DeleteArgs) -> Done {
         },
     };
     let (result, claims_left) = match (deleted, span) {
-        (Err(failure), Some(span)) if sweep::overcomes(&failure, &span) => {
-            sweep::sweep(context, span, args.prev, args.holds.as_ref()).await?
+        (Err(failure), Some(span)) if sweep::overcomes(&failure, &span, args.in_parts) => {
+            sweep::sweep(context, span, &args).await.map_err(sweep::suggest_parts)?
         }
+        (Err(failure), Some(_)) => return Err(sweep::suggest_parts(failure)),
         (deleted, _) => (deleted?, 0),
     };
     let object = || shapes::delete(&result, args.prev).field("claims_left", claims_left);

@@ -2,7 +2,9 @@
 //! range in one request.
 //!
 //! The cluster refuses if the range contains claims, because only a claim's lock or election may
-//! delete it. The cluster also refuses if the range has too many ZooKeeper nodes for one deletion.
+//! delete it. The cluster also refuses if the range has too many keys for one deletion. Callers may
+//! rely on a deletion being atomic, so such a range is swept only with `--in-parts`, or in
+//! ZooKeeper's tree.
 //!
 //! The sweep works backwards from the last key, because children sort after their parents, and the
 //! cluster doesn't delete a node that still has children.
@@ -10,25 +12,38 @@
 use ringfence_client::{DeleteOptions, DeleteResult, GetOptions, Op, OpResult, Txn};
 
 use super::common::{not_held, odd_answer};
+use crate::args::kv::DeleteArgs;
 use crate::context::Context;
 use crate::failure::Failure;
 
 /// Maximum number of deletions in one transaction.
 const OPS_MAX: usize = 128;
-/// Maximum number of ZooKeeper nodes to delete in one transaction. It is half the cluster's limit,
-/// since clients may add nodes meanwhile.
-const NODES_MAX: u32 = 5000;
-/// Maximum number of retries when claims or nodes are added between reading a range and deleting
-/// it.
+/// Maximum number of keys in a part. It is half the cluster's limit, since clients may add keys
+/// meanwhile.
+const PART_KEYS_MAX: u32 = 5000;
+/// Maximum number of retries when claims or keys are added between reading a range and deleting it.
 const TRIES_MAX: u32 = 50;
 
 /// A range of keys: start inclusive, end exclusive.
 type Span = (Vec<u8>, Vec<u8>);
 
 /// Whether a sweep can delete a range whose plain deletion failed with this refusal.
-pub fn overcomes(refusal: &Failure, span: &Span) -> bool {
-    let is_too_many = refusal.reason == "LIMIT_EXCEEDED" && refusal.message.contains("deleted keys");
-    refusal.reason == "KEY_IS_CLAIM" || (is_too_many && is_in_tree(span))
+pub fn overcomes(refusal: &Failure, span: &Span, in_parts: bool) -> bool {
+    refusal.reason == "KEY_IS_CLAIM"
+        || (exceeds(refusal, "deleted keys") && (in_parts || is_in_tree(span)))
+        || (exceeds(refusal, "previous versions") && in_parts)
+}
+
+/// Names `--in-parts` if the cluster refused a range for its size.
+pub fn suggest_parts(failure: Failure) -> Failure {
+    if exceeds(&failure, "deleted keys") || exceeds(&failure, "previous versions") {
+        return failure.next("add --in-parts to delete the keys in several revisions");
+    }
+    failure
+}
+
+fn exceeds(refusal: &Failure, limit: &str) -> bool {
+    refusal.reason == "LIMIT_EXCEEDED" && refusal.message.contains(limit)
 }
 
 fn is_in_tree((from, end): &Span) -> bool {
@@ -37,17 +52,14 @@ fn is_in_tree((from, end): &Span) -> bool {
 
 /// Deletes all keys in the range except claims. Returns the deleted keys, and the number of claims
 /// that were left in place.
-pub async fn sweep(
-    context: &Context,
-    span: Span,
-    prev: bool,
-    holds: Option<&(String, u64)>,
-) -> Result<(DeleteResult, u64), Failure> {
+pub async fn sweep(context: &Context, span: Span, args: &DeleteArgs) -> Result<(DeleteResult, u64), Failure> {
+    let (prev, holds) = (args.prev, args.holds.as_ref());
+    let mut part_keys = (args.in_parts || is_in_tree(&span)).then_some(PART_KEYS_MAX);
     let (mut all, mut claims_left) = (DeleteResult::default(), 0);
     let (start, mut end) = span.clone();
     let mut tries = 0;
     loop {
-        let part = last_part(context, (start.clone(), end.clone())).await;
+        let part = last_part(context, (start.clone(), end.clone()), part_keys).await;
         let (from, claims) = part.map_err(|failure| after_some(failure, all.deleted))?;
         let (spans, from) = between(&claims, (from, end.clone()));
         let mut txn = Txn::new();
@@ -59,7 +71,10 @@ pub async fn sweep(
             txn = txn.then(Op::delete_with(if prev { options.prev() } else { options }));
         }
         let result = match context.client.kv().txn(txn).await.map_err(Failure::from) {
-            Err(failure) if overcomes(&failure, &span) && tries < TRIES_MAX => {
+            Err(failure) if overcomes(&failure, &span, args.in_parts) && tries < TRIES_MAX => {
+                if exceeds(&failure, "previous versions") {
+                    part_keys = part_keys.map(|keys| keys.div_ceil(2));
+                }
                 tries += 1;
                 continue;
             }
@@ -92,16 +107,15 @@ fn after_some(mut failure: Failure, deleted: u64) -> Failure {
 }
 
 /// Chooses the part of the range to delete next. Returns that part's first key, and the claims in
-/// that part in descending order. Only a range in ZooKeeper's tree is split into parts; any other
-/// range is handled as a whole.
-async fn last_part(context: &Context, span: Span) -> Result<(Vec<u8>, Vec<Vec<u8>>), Failure> {
-    let (is_paged, (start, mut end), mut claims) = (is_in_tree(&span), span, Vec::new());
+/// that part in descending order. Without `part_keys`, the range is handled as a whole.
+async fn last_part(context: &Context, span: Span, part_keys: Option<u32>) -> Result<(Vec<u8>, Vec<Vec<u8>>), Failure> {
+    let ((start, mut end), mut claims) = (span, Vec::new());
     loop {
-        let page = GetOptions::range(&start, &end).keys_only().descending().limit(NODES_MAX);
+        let page = GetOptions::range(&start, &end).keys_only().descending().limit(part_keys.unwrap_or(PART_KEYS_MAX));
         let range = context.client.kv().get_with(page).await?;
         claims.extend(range.kvs.iter().filter(|kv| kv.claim).map(|kv| kv.key.to_vec()));
         match range.kvs.last().filter(|_| range.more) {
-            Some(least) if is_paged => return Ok((least.key.to_vec(), claims)),
+            Some(least) if part_keys.is_some() => return Ok((least.key.to_vec(), claims)),
             Some(least) => end = least.key.to_vec(),
             None => return Ok((start, claims)),
         }
