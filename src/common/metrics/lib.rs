@@ -61,6 +61,8 @@ pub static LOCK_HOLD: Histogram = Histogram::new(&Bounds::LOCK);
 pub static SPANS_SENT: Counter = Counter::new();
 /// Spans dropped because the collector didn't accept them, or because there were too many spans.
 pub static SPANS_DROPPED: Counter = Counter::new();
+/// Log lines dropped because their reader didn't take them.
+pub static LOG_LINES_DROPPED: Counter = Counter::new();
 
 static REFUSALS: Table<Counter> = Table::new();
 
@@ -104,6 +106,7 @@ pub fn write(text: &mut Text) {
     for (outcome, count) in [("sent", &SPANS_SENT), ("dropped", &SPANS_DROPPED)] {
         text.sample("spans_total", &[("outcome", outcome)], count.get());
     }
+    text.single("log_lines_dropped_total", "counter", "Log lines that no reader took.", LOG_LINES_DROPPED.get());
     for (name, help, gauge) in [
         ("watches", "Open watches on this member.", &WATCHES),
         (

@@ -1,11 +1,16 @@
 //! Sets up structured logs on standard error, and routes trace spans to the exporter.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
+
 use ringfence_server::config::{LogFormat, Settings};
 use ringfence_service::trace::SPANS;
 use tracing::{Level, level_filters::LevelFilter};
 use tracing_subscriber::{Layer, filter::Targets, fmt, layer::SubscriberExt, registry, util::SubscriberInitExt};
 
-use crate::traces::{self, Collector};
+use crate::{
+    output::complain,
+    traces::{self, Collector},
+};
 
 /// Directives that quieten our dependencies, whose `info` messages are of no use to operators.
 const QUIET: &str = "openraft=error,sled=warn,h2=warn,hyper=warn,hyper_util=warn,tower=warn,tonic=warn";
@@ -46,7 +51,7 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     let directives = if lone { format!("{level},{QUIET}") } else { level.clone() };
     // Parsing can't fail, because the configuration has validated the directives.
     let filter = expand(&directives.parse::<Targets>().unwrap_or_default());
-    let lines = fmt::layer().with_writer(std::io::stderr);
+    let lines = fmt::layer().with_writer(|| ringfence_console::Log);
     let lines = match settings.log_format {
         LogFormat::Text => {
             lines.with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr())).with_target(false).boxed()
@@ -61,7 +66,7 @@ pub fn start(settings: &Settings) -> Option<Collector> {
     let spans = spans.map(|spans| spans.with_filter(Targets::new().with_target(SPANS, Level::INFO)));
     let started = registry().with(lines.with_filter(filter)).with(spans).try_init();
     if let Err(error) = started {
-        eprintln!("ringfenced: logging can't be started: {error}");
+        complain(&format!("ringfenced: logging can't be started: {error}"));
     }
     if let Some(why) = wrong {
         tracing::warn!("no traces are sent: {why}");
@@ -97,16 +102,22 @@ fn target_for(target: &str, part: &str, place: &str) -> Option<String> {
 }
 
 /// Installs a hook that logs a panic and ends the process. If the server kept running without the
-/// task that panicked, it could break its guarantees.
+/// task that panicked, it could break its guarantees. The default hook isn't called, because it
+/// would block on a full pipe.
 fn log_panics() {
-    let before = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
+    std::panic::set_hook(Box::new(|panic| {
         if let Some(error) = ringfence_raft::disk::damage_behind_panic() {
             tracing::error!(%panic, "can't start: {error}");
+            ringfence_console::finish();
             std::process::exit(crate::exit::CANNOT_START.into());
         }
         tracing::error!(%panic, "this is a bug in ringfenced, which ends now; please report it");
-        before(panic);
+        complain(&format!("thread '{}' {panic}", std::thread::current().name().unwrap_or("<unnamed>")));
+        let backtrace = Backtrace::capture();
+        if backtrace.status() == BacktraceStatus::Captured {
+            complain(&format!("stack backtrace:\n{backtrace}"));
+        }
+        ringfence_console::finish();
         std::process::abort();
     }));
 }

@@ -14,5 +14,7 @@ mod traces;
 static ALLOCATOR: ringfence_allocator::Allocator = ringfence_allocator::Allocator;
 
 fn main() -> std::process::ExitCode {
-    program::main()
+    let code = program::main();
+    ringfence_console::finish();
+    code
 }

@@ -1,7 +1,7 @@
 //! The program's main flow: parses the command line, runs the server, and returns the exit code.
 
 use std::{
-    io::{IsTerminal, Write},
+    io::IsTerminal,
     path::{Path, PathBuf},
     process::ExitCode,
     time::{Duration, Instant},
@@ -32,7 +32,7 @@ use crate::{
     documents,
     exit::{CANNOT_GO_ON, CANNOT_START},
     logs, offline,
-    output::{say, wrong_configuration},
+    output::{complain, inform, say, wrong_configuration},
 };
 
 /// The timeout for a graceful shutdown.
@@ -75,7 +75,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(CANNOT_START);
         }
     };
-    loaded.chosen.iter().for_each(|(key, address)| say(&format!("{key} is {address}")));
+    loaded.chosen.iter().for_each(|(key, address)| inform(&format!("{key} is {address}")));
     let stdin = end_of_stdin(matches.get_flag("stop-with-stdin"));
     let code = runtime.block_on(async {
         match collector {
@@ -233,14 +233,14 @@ async fn announce(server: &Server, loaded: &Loaded) -> std::convert::Infallible 
     warn_if_open(server, settings);
     let leader = seen.leader.unwrap_or(0);
     tracing::info!(leader, term = seen.term, "ready");
-    say(&format!(
+    inform(&format!(
         "ringfenced is ready on {} (node {} of cluster {}, leader {leader})",
         server.address(),
         settings.node.id,
         settings.cluster,
     ));
     let until = if loaded.temporary.is_some() { ", until it stops" } else { "" };
-    say(&format!("its data are in {}{until}", data_dir(settings)));
+    inform(&format!("its data are in {}{until}", data_dir(settings)));
     std::future::pending().await
 }
 
@@ -323,9 +323,7 @@ fn is_echo(first: &str, next: &str, after: Duration) -> bool {
 /// Reports why the program exits, in the log format and regardless of the log level.
 fn report_error(settings: &Settings, message: &str) {
     match settings.log_format {
-        LogFormat::Text => {
-            let _ = writeln!(std::io::stderr(), "ringfenced: {message}");
-        }
+        LogFormat::Text => complain(&format!("ringfenced: {message}")),
         LogFormat::Json => tracing::error!("{message}"),
     }
 }

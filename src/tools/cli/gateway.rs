@@ -65,10 +65,10 @@ async fn serve(context: &Context, args: GatewayArgs) -> Done {
         None => (None, None),
     };
     let lists = admin_address.as_ref().map(|admin| format!(", with health and lists on http://{admin}"));
-    context.output.either(
+    context.output.announce(
         || Object::new().field("name", name).field("listen", address.as_str()).field("admin", admin_address),
         || format!("{name} listens on {scheme}://{address}{}", lists.unwrap_or_default()),
-    )?;
+    );
     let warn = |problem: &str| tracing::warn!("{}", escape(problem.as_bytes()));
     gateway.serve(listener, admin, warn, async { _ = signals.next_end().await }).await;
     Ok(exit::DONE)

@@ -5,7 +5,7 @@ use tracing_subscriber::{filter::Targets, layer::SubscriberExt, util::Subscriber
 
 /// Logs the events of Ringfence's own crates to standard error.
 pub fn start(is_json: bool) {
-    let log = tracing_subscriber::fmt().with_writer(|| crate::stderr::Writer).with_target(false).with_ansi(false);
+    let log = tracing_subscriber::fmt().with_writer(|| ringfence_console::Log).with_target(false).with_ansi(false);
     let own = Targets::new().with_target("ringfence", Level::INFO).with_target("ringfence_client", Level::WARN);
     // This fails only if there is a subscriber already.
     let _ = match is_json {

@@ -51,6 +51,12 @@ impl Output {
         if self.json { self.object(object()) } else { self.line(&line()) }
     }
 
+    /// Like [`Output::either`], but never waits for the reader. A service must start even if its
+    /// log collector hangs.
+    pub fn announce(self, object: impl FnOnce() -> Object, line: impl FnOnce() -> String) {
+        ringfence_console::STDOUT.push(if self.json { object().to_line() } else { line() } + "\n");
+    }
+
     /// Prints rows as objects with `--json`, and otherwise as an aligned table. If the table has no
     /// rows, prints the message `empty` on standard error instead, so that standard output stays
     /// empty.

@@ -5,6 +5,7 @@ mod addresses;
 mod audit;
 mod authorization;
 mod backups;
+mod blocked_logs;
 mod certificates;
 mod checks;
 mod deployments;

@@ -15,7 +15,7 @@ use ringfence_harness::{
     TestCluster, binaries,
     cli::{Cli, next},
     tls,
-    wait::{until, within},
+    wait::{poll, until, within},
 };
 use ringfence_proto::peer::{Sender, StatusRequest, peer_client::PeerClient};
 use ringfence_tls::{Group, Source};
@@ -125,8 +125,8 @@ async fn clients_that_are_not_trusted_are_refused_and_told_why() {
     assert!(client.kv().get("never").await.unwrap().is_none(), "nobody that was refused has done anything");
     assert_eq!(cluster.raw(1).status().await.unwrap().revision, 1);
     // The nodes log the refused handshakes.
-    let logs: String = cluster.nodes().iter().map(|node| node.log_tail(1000)).collect();
-    assert!(logs.contains("a TLS handshake was refused"), "{logs}");
+    let logs = async || cluster.nodes().iter().map(|node| node.log_tail(1000)).collect::<String>();
+    poll("the log line", logs, |logs| logs.contains("a TLS handshake was refused")).await;
 }
 
 #[tokio::test]

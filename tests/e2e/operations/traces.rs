@@ -211,7 +211,7 @@ async fn a_collector_that_is_gone_holds_nothing_up() {
         if dropped.is_some_and(|count| count != "0") { Ok(()) } else { Err(figures) }
     })
     .await;
-    assert!(std::fs::read_to_string(cluster.node(1).log()).unwrap().contains("the collector doesn't accept traces"));
+    cluster.until_logged(1, "the collector doesn't accept traces").await;
 }
 
 #[tokio::test]
@@ -257,7 +257,7 @@ async fn traces_are_switched_off_and_an_unsupported_protocol_is_reported() {
             let line = format!("ringfence_spans_total{{outcome=\"{outcome}\"}} 0\n");
             assert!(figures.contains(&line), "{name}: {figures}");
         }
-        let log = std::fs::read_to_string(cluster.node(1).log()).unwrap();
+        let log = cluster.until_logged(1, "clients are served").await;
         assert_eq!(log.contains("no traces are sent"), said.is_some(), "{log}");
         assert!(said.is_none_or(|said| log.contains(said)), "{log}");
     }

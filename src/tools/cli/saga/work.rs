@@ -28,7 +28,7 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
         context.output.warn(&escape(format!("{}: {warning}", args.file.display()).as_bytes()));
     }
     if args.check {
-        announce(context.output, "valid", &definition, None)?;
+        announce(context.output, "valid", &definition, None);
         return Ok(exit::DONE);
     }
     let mut signals = Signals::new()?;
@@ -56,7 +56,7 @@ pub async fn run(context: &Context, args: WorkArgs) -> Done {
         _ = signals.next_end() => return Ok(exit::DONE),
     };
     metrics.sample(&worker);
-    announce(context.output, "working", &definition, admin.as_deref())?;
+    announce(context.output, "working", &definition, admin.as_deref());
     tokio::select! {
         error = supervise(context.output, &worker, &metrics) => return Err(error.into()),
         _ = signals.next_end() => {}
@@ -90,13 +90,13 @@ async fn serve(metrics: &Arc<Metrics>, address: &str) -> Result<String, Failure>
     Ok(bound.to_string())
 }
 
-fn announce(output: Output, event: &str, definition: &Definition, admin: Option<&str>) -> Result<(), Failure> {
+fn announce(output: Output, event: &str, definition: &Definition, admin: Option<&str>) {
     let (name, version, steps) = (definition.name(), definition.version(), definition.step_names());
     let metrics = admin.map(|admin| format!("; metrics on http://{admin}/metrics")).unwrap_or_default();
     let line = format!("{event}: {name}, version {version}: {}{metrics}", steps.join(", "));
     let object =
         Object::new().field("event", event).field("name", name).field("version", version).field("steps", steps);
-    output.either(|| admin.into_iter().fold(object, |object, admin| object.field("admin", admin)), || line)
+    output.announce(|| admin.into_iter().fold(object, |object, admin| object.field("admin", admin)), || line);
 }
 
 /// Starts the worker, and retries during an outage. Fails if no member has ever answered, because a
@@ -157,6 +157,6 @@ fn report(output: Output, step: &Step, setback: &Setback) {
 }
 
 fn log(output: Output, object: Object, line: &str) {
-    // Ignore errors: a closed standard output must not stop the runs.
-    let _ = output.either(|| object, || escape(line.as_bytes()));
+    // A standard output that is closed or full must not stop the runs.
+    output.announce(|| object, || escape(line.as_bytes()));
 }

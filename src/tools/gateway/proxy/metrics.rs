@@ -42,5 +42,7 @@ pub(super) fn text(gateway: &Gateway) -> String {
     text.single("gateway_problems", "gauge", "Problems that /health lists.", gateway.problems().len());
     let dropped = gateway.log.as_ref().map_or(0, |log| log.dropped());
     text.single("gateway_access_log_dropped_total", "counter", "Lines that the access log lost.", dropped);
+    let dropped = ringfence_metrics::LOG_LINES_DROPPED.get();
+    text.single("gateway_log_lines_dropped_total", "counter", "Log lines that no reader took.", dropped);
     text.finish()
 }
