@@ -41,8 +41,8 @@ type LockAcquireRequest struct {
 	// that gives up withdraws a waiting claim even if an earlier attempt's member has died. Never
 	// lower the number again for this session and suffix.
 	//
-	// Members up to version 0.3.0 need growing numbers for safety. With them, trust only the response
-	// to the highest number.
+	// Members up to feature level 4 need growing numbers for safety. With them, trust only the
+	// response to the highest number.
 	Attempt uint64 `protobuf:"varint,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Set it if Session.Open has just queued this claim, so that the member needn't write it to the
 	// log again. It is ignored unless `attempt` is 1 and the call is pipelined. Never resend it.
