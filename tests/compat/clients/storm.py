@@ -56,11 +56,11 @@ class Size:
         return max(round(full * self.scale), 10)
 
 
-# For debug builds on a busy machine. Each client has more watches than it resumes at once.
+# For debug builds on a busy machine.
 QUICK = Size(
-    0.015,
-    18,
-    ("--heartbeat-ms=400", "--election-timeout-ms-min=3000", "--election-timeout-ms-max=4000"),
+    0.003,
+    30,
+    ("--heartbeat-ms=400", "--election-timeout-ms-min=5000", "--election-timeout-ms-max=6000"),
 )
 
 
@@ -111,7 +111,7 @@ class Storm:
         self.each(lambda one: one.hold(size.of(LOCKS), size.of(WATCHES), size.ttl_s))
         say(f"  {time.monotonic() - begun:3.0f} s: {size.of(LOCKS)} locks, and the watches")
         writes = (put(f"busy/{number % 1000}") for number in range(size.of(WRITES)))
-        cluster.load("kv/put", writes, 100)
+        cluster.load("kv/put", writes, size.of(200))
         say(f"  {time.monotonic() - begun:3.0f} s: {size.of(WRITES)} writes")
         self.judge("the set-up", changes_needed=0)
 

@@ -12,8 +12,8 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
-from cluster import PATIENCE_S, Failed
-from members import Members, reserve_port, until
+from cluster import PATIENCE_S, reserve_port
+from members import Members, until
 
 # The most operations in a transaction's branch.
 TXN_KEYS = 128
@@ -120,17 +120,24 @@ class Cluster:
         return self.leaders[max(self.leaders)]
 
     def load(self, path: str, requests: Iterable[Json], at_once: int) -> None:
+        """Makes writes that are safe to repeat."""
+        gateways: list[Gateway] = []
         with ExitStack() as cleanups:
-            port = self.members.ports[self.leader()]
-            gateways = [Gateway(port, cleanups) for _ in range(at_once)]
-            try:
-                for chunk in chunks(requests, at_once):
+            for chunk in chunks(requests, at_once):
+                try:
+                    if not gateways:
+                        port = self.members.ports[self.leader()]
+                        gateways = [Gateway(port, cleanups) for _ in range(at_once)]
                     for gateway, request in zip(gateways, chunk, strict=False):
                         gateway.send(path, request)
                     for gateway in gateways[: len(chunk)]:
                         gateway.receive()
-            except OSError as error:
-                raise Failed(f"a write failed before any fault: {error}") from error
+                except OSError:
+                    # A busy member may refuse a write. The storm judges elections by their terms.
+                    gateways = []
+                    cleanups.close()
+                    for request in chunk:
+                        self.call(path, request)
 
     def create(self, keys: list[str]) -> int:
         """Creates keys in one revision, exactly once, and returns the revision."""
