@@ -14,7 +14,7 @@ use ringfence_harness::{TestCluster, cli::Cli};
 use ringfence_proto::v1::ClusterAddLearnerRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::{net::TcpListener, process::Child};
-use tonic::Request;
+use tonic::{Request, Status, codec};
 
 pub const BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../data/released/628441e/cluster.backup");
 
@@ -103,4 +103,39 @@ pub async fn new_user(cluster: &TestCluster, name: &str) -> Client {
     access.add_user(name, Some("secret"), &[name.to_owned()]).await.unwrap();
     let token = access.login(name, "secret", Duration::ZERO).await.unwrap();
     cluster.client_builder().credentials(Credentials::token(token)).build().unwrap()
+}
+
+/// A codec that passes message bytes through unchanged.
+#[derive(Clone, Copy, Default)]
+pub struct Verbatim;
+
+impl codec::Codec for Verbatim {
+    type Encode = bytes::Bytes;
+    type Decode = bytes::Bytes;
+    type Encoder = Self;
+    type Decoder = Self;
+    fn encoder(&mut self) -> Self {
+        Self
+    }
+    fn decoder(&mut self) -> Self {
+        Self
+    }
+}
+
+impl codec::Encoder for Verbatim {
+    type Item = bytes::Bytes;
+    type Error = Status;
+    fn encode(&mut self, item: bytes::Bytes, buffer: &mut codec::EncodeBuf<'_>) -> Result<(), Status> {
+        bytes::BufMut::put(buffer, item);
+        Ok(())
+    }
+}
+
+impl codec::Decoder for Verbatim {
+    type Item = bytes::Bytes;
+    type Error = Status;
+    fn decode(&mut self, buffer: &mut codec::DecodeBuf<'_>) -> Result<Option<bytes::Bytes>, Status> {
+        let length = bytes::Buf::remaining(buffer);
+        Ok(Some(bytes::Buf::copy_to_bytes(buffer, length)))
+    }
 }

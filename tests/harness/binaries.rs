@@ -90,7 +90,8 @@ fn build() {
         .env_clear()
         .envs(std::env::vars_os().filter(|(name, _)| !name.to_str().is_some_and(is_for_tests)))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
-        .args(["build", "--quiet", "--workspace", "--bins"])
+        .args(["build", "--quiet", "--workspace", "--bin", "ringfenced", "--bin", "ringfence"])
+        .args(["--bin", "ringfence-cluster"])
         // Also select a test target. That enables the same features as a test build, so cargo
         // reuses the dependencies that it has already built.
         .args(["--test", "lint", "--profile", name, "--target-dir"])

@@ -14,7 +14,9 @@ use tokio::{
     net::TcpStream,
     task::JoinSet,
 };
-use tonic::{Code, Status, codec};
+use tonic::{Code, Status};
+
+use crate::common::Verbatim;
 
 /// The first bytes of every HTTP/2 connection.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -62,41 +64,6 @@ async fn call(node: &Raw, path: &'static str, message: bytes::Bytes) -> Result<b
     grpc.ready().await.map_err(|error| Status::unknown(error.to_string()))?;
     let path = path.parse().map_err(|_| Status::internal("no path"))?;
     Ok(grpc.unary(tonic::Request::new(message), path, Verbatim).await?.into_inner())
-}
-
-/// A codec that passes message bytes through unchanged.
-#[derive(Clone, Copy, Default)]
-pub struct Verbatim;
-
-impl codec::Codec for Verbatim {
-    type Encode = bytes::Bytes;
-    type Decode = bytes::Bytes;
-    type Encoder = Self;
-    type Decoder = Self;
-    fn encoder(&mut self) -> Self {
-        Self
-    }
-    fn decoder(&mut self) -> Self {
-        Self
-    }
-}
-
-impl codec::Encoder for Verbatim {
-    type Item = bytes::Bytes;
-    type Error = Status;
-    fn encode(&mut self, item: bytes::Bytes, buffer: &mut codec::EncodeBuf<'_>) -> Result<(), Status> {
-        bytes::BufMut::put(buffer, item);
-        Ok(())
-    }
-}
-
-impl codec::Decoder for Verbatim {
-    type Item = bytes::Bytes;
-    type Error = Status;
-    fn decode(&mut self, buffer: &mut codec::DecodeBuf<'_>) -> Result<Option<bytes::Bytes>, Status> {
-        let length = bytes::Buf::remaining(buffer);
-        Ok(Some(bytes::Buf::copy_to_bytes(buffer, length)))
-    }
 }
 
 /// The number of unread watches, the number of writes that they miss, and each write's size.

@@ -9,7 +9,7 @@ use ringfence_harness::{
 use ringfence_proto::v1::*;
 use tonic::{Code, Request, client::Grpc};
 
-use crate::faults::abuse::Verbatim;
+use crate::common::Verbatim;
 
 #[tokio::test]
 async fn oversized_or_malformed_requests_are_not_even_proposed() {
