@@ -2,6 +2,8 @@
 
 Prints a line of cargo's options for each. The line begins with `programs` if the tests start the
 real programs, and is `simulated` for the tests that run in the simulation.
+
+With `--tools`, it prints the options for all tests of the crates that aren't default members.
 """
 
 from __future__ import annotations
@@ -26,6 +28,7 @@ class Target:
     kind: str
     name: str
     root: Path
+    is_tool: bool
 
     def holds(self, file: Path) -> bool:
         has_modules = self.root.name in ("lib.rs", "main.rs")
@@ -42,9 +45,16 @@ class Target:
 
 def targets() -> list[Target]:
     command = ["cargo", "metadata", "--no-deps", "--format-version=1"]
+    metadata = json.loads(subprocess.check_output(command))
     return [
-        Target(package["name"], target["kind"][0], target["name"], Path(target["src_path"]))
-        for package in json.loads(subprocess.check_output(command))["packages"]
+        Target(
+            package["name"],
+            target["kind"][0],
+            target["name"],
+            Path(target["src_path"]),
+            is_tool=package["id"] not in metadata["workspace_default_members"],
+        )
+        for package in metadata["packages"]
         for target in package["targets"]
         if target["test"]
     ]
@@ -70,8 +80,21 @@ def has_match(file: Path, target: Target, wanted: str) -> bool:
     return any(wanted in "::".join(path) for path in paths)
 
 
+def tool_options(tools: list[Target]) -> list[str]:
+    named = [target for target in tools if target.kind in ("test", "bin")]
+    libraries = " ".join(f"-p {target.package}" for target in tools if target not in named)
+    return [
+        # Without the client's features, cargo would build the simulation a second time.
+        f"{libraries} {SAME_FEATURES} -p ringfence-client --lib",
+        " ".join(["--workspace", *(f"--{target.kind} {target.name}" for target in named)]),
+    ]
+
+
 def main() -> None:
     known = targets()
+    if sys.argv[1] == "--tools":
+        print("\n".join(tool_options([target for target in known if target.is_tool])))
+        return
     files = {file for target in known for file in target.root.parent.rglob("*.rs")}
     found = {
         target.options()

@@ -62,6 +62,7 @@ build_programs() {
 }
 
 # The PYTHONPATH of a script that imports `cluster`, the module for ports and local clusters.
+# shellcheck disable=SC2034
 python_path=$PWD/scripts:$PWD/tests/compat/languages
 
 # Prints the directory of the programs on PATH, or fails if one of the three is missing.
@@ -82,28 +83,17 @@ cargo_simulated() {
     RUSTFLAGS=$flags RUSTDOCFLAGS="$flags ${RUSTDOCFLAGS-}" CARGO_TARGET_DIR=$target_simulated cargo "$@"
 }
 
-# begin_beside TITLE LOG COMMAND…: begins it in the background, as a group of processes of its own; ends with the script. What it says is in
-# that file of the target directory.
-begin_beside() {
-    beside_title=$1
-    beside_log=$target/$2
-    shift 2
-    say "==> $beside_title: begun beside the next steps"
-    # Not `setsid`: Linux shares the processors equally between sessions, whatever `nice` says.
-    set -m
-    "$@" </dev/null >"$beside_log" 2>&1 &
-    beside=$!
-    set +m
-    trap 'kill -TERM -- "-$beside" 2>/dev/null' EXIT
+# Tests find the programs that `.ci/run install` has unpacked, and nginx without root.
+use_installed_tools() {
+    tools=$(realpath -m "$target/tools")
+    PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
 }
 
-# Waits for it; shows what it said, and fails as it did.
-end_beside() {
-    local code=0
-    step "$beside_title" wait "$beside" || code=$?
-    trap - EXIT
-    cat "$beside_log" >&2
-    return "$code"
+# gate COMMAND ARGUMENT…: hands this process over to the runner of scripts/gate/table.py.
+gate() {
+    # rustup may have to install the toolchain first, which steps that run side by side would race for.
+    [[ ${2-} == --list ]] || cargo --version >/dev/null
+    exec python3 -B scripts/gate/main.py "$@"
 }
 
 # Building cargo-deny takes minutes. So a build of it that is pinned by its hash is taken

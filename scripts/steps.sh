@@ -1,11 +1,9 @@
-# Named steps for scripts/test, scripts/verify and .ci/run, which source this file after lib.sh.
+# Named steps for scripts/release and `scripts/test NAME`, which source this file after lib.sh.
 #
 # The step NAME is the function `step_NAME`. Bash ignores `set -e` inside it, so a step joins its
 # commands with `&&`. A failed step doesn't stop the next one; `finish` lists all failures.
 
-# Tests find the programs that `.ci/run install` has unpacked, and nginx without root.
-tools=$(realpath -m "$target/tools")
-PATH=$PATH:/usr/sbin:$tools/bin:$tools/debian/usr/bin
+use_installed_tools
 
 # Steps and tests append `failed: …` and `skipped: …` lines to this file.
 outer_report=${TEST_REPORT-}

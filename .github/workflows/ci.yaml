@@ -1,4 +1,4 @@
-# Runs the steps of .ci/run for each pull request, and the long tier at night.
+# Runs .ci/run for each pull request, and all of its steps at night.
 name: ci
 
 on:
@@ -20,12 +20,8 @@ defaults:
 
 jobs:
   run:
-    strategy:
-      fail-fast: false
-      matrix:
-        step: ${{ fromJSON(github.event_name == 'pull_request' && '["verify", "test", "compat"]' || '["long"]') }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 120
     # .ci/run needs root on Debian. The tests mount volumes and make network namespaces, and their
     # killed processes need an init that reaps them.
     container:
@@ -35,6 +31,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
+          # The number of commits decides which steps have their turn.
+          fetch-depth: 0
       - uses: actions/setup-node@v4
         with:
           node-version: 20
@@ -52,5 +50,17 @@ jobs:
           apt-get update
           apt-get install -y python3-dev python3-pip python3-venv openjdk-17-jdk-headless maven
           rustup toolchain install
-          .ci/run install
-      - run: .ci/run ${{ matrix.step }}
+      # The nightly run fills this cache for the pull requests.
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/registry
+            target/debug/.fingerprint
+            target/debug/build
+            target/debug/deps/*.d
+            target/debug/deps/lib*
+            target/madsim
+            target/packages/cargo
+          key: cargo-${{ hashFiles('rust-toolchain.toml', 'Cargo.toml', 'Cargo.lock', 'src/sdk/bindings/Cargo.lock') }}
+          restore-keys: cargo-
+      - run: .ci/run ${{ github.event_name != 'pull_request' && 'all' || '' }}

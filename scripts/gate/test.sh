@@ -1,0 +1,74 @@
+# The environment and the longer commands of the build and test steps in table.py.
+source "$(dirname "${BASH_SOURCE[0]}")/../lib.sh"
+use_installed_tools
+
+# Every run of a commit tries the same cases. Other seeds, or plain `cargo test`, try new ones.
+export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1} VERDICTS_SEED=${VERDICTS_SEED:-1}
+# With these set, no test or script starts a build of its own.
+RINGFENCED=$(realpath -m "$binaries/ringfenced")
+RINGFENCE_CLI=$(realpath -m "$binaries/ringfence")
+export RINGFENCED RINGFENCE_CLI
+# Tests of real clusters often wait, so two more of them than processors can run at once.
+export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$(($(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 2))}
+# Go's and Java's programs take longer to build than to run, so their tools optimise less.
+export GOFLAGS="'-gcflags=all=-l -dwarf=false' -buildvcs=false ${GOFLAGS-}"
+export MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}"
+
+# `slow-rust` runs the Rust tests whose names contain one of these, and `rust` runs all others.
+slow=(faults:: operations:: patterns:: benchmarks:: conformance:: released:: http::history:: power_cut)
+
+python() { PYTHONPATH=$python_path PYTHONDONTWRITEBYTECODE=1 python3 "$@"; }
+cargo_test() { cargo test --locked --no-fail-fast "$@"; }
+simulated_test() { cargo_simulated test --locked --profile simulation -p ringfence-simulation --test "*" "$@"; }
+
+# The tests leave lock files for ports in the temporary directory, where another user's would be
+# in the way. So without root they get their own, which stays only after a failure, for its logs.
+with_own_tmp() {
+    ((EUID != 0)) || { "$@"; return; }
+    local own
+    own=$(mktemp -d) && TMPDIR=$own "$@" && rm -rf "$own"
+}
+
+# The default tier builds neither the test tools nor the slow end-to-end tests. A run that builds
+# those anyway sets TESTS_BUILD='', so that it needn't build a second end-to-end program.
+tests_build=${TESTS_BUILD---no-default-features}
+build_default_tests() {
+    # Yield to the simulation's build, as `build_programs` does.
+    MALLOC_CONF=$rustc_malloc nice cargo build --locked --bins --tests $tests_build && build_programs
+}
+build_all_tests() { cargo build --locked --workspace --bins --tests && build_programs; }
+# Without --tests, cargo would also build every example. Clippy checks those.
+default_tests() { with_own_tmp cargo_test --tests $tests_build -- "${slow[@]/#/--skip=}"; }
+slow_tests() { with_own_tmp cargo_test --tests -- "${slow[@]}" --skip=faults::overloaded::; }
+# These loads take every processor. Beside other tests, a starved leader misses its heartbeats.
+overload_tests() { with_own_tmp cargo_test --workspace --test e2e -- faults::overloaded:: --test-threads=1; }
+
+# Runs the tests of the crates that aren't default members.
+tool_tests() {
+    local found lines line code=0
+    found=$(python3 -B scripts/find_tests.py --tools) || return
+    mapfile -t lines <<<"$found"
+    for line in "${lines[@]}"; do with_own_tmp cargo_test $line || code=1; done
+    return "$code"
+}
+
+# Power cuts must lose data when a rule of the disk code is broken. `test-tools` has the unbroken ones.
+broken_disk() { cargo_test --workspace --features ringfence-power/broken-rules --test cuts "$@"; }
+
+torture() {
+    if ((EUID != 0)) || ! hash ip tc iptables-restore 2>/dev/null; then
+        skip "torture's network and disk faults need root, ip, tc and iptables"
+    fi
+    RINGFENCE_PROFILE=dev scripts/torture --minutes 2 --seed 1
+}
+
+# Optimising would take longer than these seeds. SAMPLE_BUILD='' selects the long tier's build.
+sample() { scripts/simulate ${SAMPLE_BUILD---quick} "$@"; }
+
+pattern_seeds() {
+    local pattern code=0
+    for pattern in shards sagas streams views breaker rate once; do
+        scripts/simulate --profile "$pattern" --seeds 2 --seconds 30 || code=1
+    done
+    return "$code"
+}
