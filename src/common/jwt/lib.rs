@@ -1,13 +1,14 @@
 //! Verifies JSON web tokens for the server and the gateway. The public keys come from a file, or
 //! from a document that the caller supplies.
 //!
-//! An [`Issuer`] reads its keys again when the file changes. The module `keys` parses the keys,
+//! An [`Issuer`] takes new keys when the file changes (`key_file`). The module `keys` parses them,
 //! `signatures` checks a token's signature, and `claims` checks the token's issuer, audience,
 //! lifetime and subject. `secrets` parses the gateway's shared secrets, which have their own file.
 
 #![warn(missing_docs)]
 
 mod claims;
+mod key_file;
 mod keys;
 mod secrets;
 mod signatures;
@@ -15,10 +16,7 @@ mod signatures;
 use std::{
     borrow::Cow,
     path::{Path, PathBuf},
-    sync::{
-        Arc, Once,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, Once},
 };
 
 use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation, errors::ErrorKind};
@@ -28,7 +26,8 @@ use serde_json::Value;
 
 pub use crate::claims::LEEWAY;
 use crate::{
-    claims::{Claims, now},
+    claims::Claims,
+    key_file::{KeyFile, Keys},
     keys::Key,
     signatures::PROVIDER,
 };
@@ -37,8 +36,6 @@ use crate::{
 pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
 const NO_OBJECT: &str = "the token's claims are not a JSON object";
 
-/// Maximum size of a key file. A larger one must be the wrong file.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The supported algorithms. HMAC is left out, because with a shared secret every server that
 /// verifies tokens could also forge them. Only [`Issuer::with_secret`] allows it.
 const ALGORITHMS: [Algorithm; 9] = [
@@ -69,31 +66,16 @@ pub enum JwtError {
     Algorithm(String),
 }
 
-type Parser = fn(&[u8]) -> Result<Vec<Key>, String>;
-
 /// An issuer whose tokens are accepted.
 pub struct Issuer {
-    file: Option<PathBuf>,
+    file: Option<Arc<KeyFile>>,
     name: String,
     audience: String,
     allowed: Vec<Algorithm>,
-    keys: Mutex<Keys>,
-    parser: Parser,
+    keys: Arc<Mutex<Keys>>,
     /// Verifies HS256 tokens. It shares no key with this issuer, so a token can't choose to have a
     /// public key used as its secret.
     secret: Option<Box<Issuer>>,
-    /// Counts the changes of the keys.
-    generation: AtomicU64,
-    /// The time at which the file was last read, in seconds since 1970.
-    checked_at: AtomicU64,
-}
-
-#[derive(Default)]
-struct Keys {
-    contents: Vec<u8>,
-    keys: Arc<[Key]>,
-    /// Why the current key file is unusable; `None` if it is fine.
-    trouble: Option<String>,
 }
 
 /// A token that has passed all checks.
@@ -123,14 +105,13 @@ impl Issuer {
             true => ALGORITHMS.to_vec(),
             false => algorithms.iter().map(named).collect::<Result<_, _>>()?,
         };
-        let contents = read(file)?;
-        let keys = parse(keys::parse, file, &contents)?;
-        if keys.is_empty() {
+        let followed = KeyFile::open(file, keys::parse)?;
+        let keys = followed.keys.clone();
+        if keys.lock().keys.is_empty() {
             let why = "has no public key that can be used to verify signatures".to_owned();
             return Err(JwtError::Keys { file: file.to_owned(), why });
         }
-        let keys = Mutex::new(Keys { contents, keys: keys.into(), trouble: None });
-        Ok(Self { file: Some(file.to_owned()), allowed, keys, ..Self::without_keys(name, audience) })
+        Ok(Self { file: Some(followed), allowed, keys, ..Self::without_keys(name, audience) })
     }
 
     /// Creates an issuer that gets its keys through [`Issuer::set_keys`], and allows all supported
@@ -147,11 +128,8 @@ impl Issuer {
             name: name.to_owned(),
             audience: audience.to_owned(),
             allowed: ALGORITHMS.to_vec(),
-            keys: Mutex::default(),
-            parser: keys::parse,
+            keys: Arc::default(),
             secret: None,
-            generation: AtomicU64::new(0),
-            checked_at: AtomicU64::new(now()),
         }
     }
 
@@ -161,8 +139,8 @@ impl Issuer {
     /// # Errors
     /// An unusable file, a secret of less than 32 bytes, or a public key in place of a secret.
     pub fn with_secret(self, file: &Path) -> Result<Self, JwtError> {
-        let contents = read(file)?;
-        let keys = parse(secrets::parse, file, &contents)?;
+        let followed = KeyFile::open(file, secrets::parse)?;
+        let keys = followed.keys.lock().keys.clone();
         let unusable = |why: &str| Err(JwtError::Keys { file: file.to_owned(), why: why.to_owned() });
         if keys.is_empty() {
             return unusable("has no secret");
@@ -171,10 +149,9 @@ impl Issuer {
             return unusable("has a secret that is also among the public keys");
         }
         let secret = Self {
-            file: Some(file.to_owned()),
+            keys: followed.keys.clone(),
+            file: Some(followed),
             allowed: vec![Algorithm::HS256],
-            keys: Mutex::new(Keys { contents, keys: keys.into(), trouble: None }),
-            parser: secrets::parse,
             ..Self::without_keys(&self.name, &self.audience)
         };
         Ok(Self { secret: Some(Box::new(secret)), ..self })
@@ -205,8 +182,7 @@ impl Issuer {
         let new = keys::parse(contents)?;
         let mut keys = self.keys.lock();
         if keys.contents != contents {
-            *keys = Keys { contents: contents.to_vec(), keys: new.into(), trouble: None };
-            self.generation.fetch_add(1, Ordering::Release);
+            keys.replace(contents.to_vec(), new);
         }
         Ok(())
     }
@@ -219,7 +195,6 @@ impl Issuer {
     /// If the key file is currently unusable, returns the reason. The previous keys stay in use
     /// meanwhile.
     pub fn trouble(&self) -> Option<String> {
-        self.generation();
         self.keys.lock().trouble.clone()
     }
 
@@ -237,7 +212,6 @@ impl Issuer {
     /// The same as for [`Issuer::verify`]. The error is [`UNKNOWN_KEY`] if fetching newer keys
     /// could help.
     pub fn verify_claims(&self, token: &str) -> Result<Verified, Cow<'static, str>> {
-        self.generation();
         let header = jsonwebtoken::decode_header(token).map_err(|_| "the token is not accepted here")?;
         if let Some(secret) = self.secret.as_ref().filter(|_| header.alg.family() == AlgorithmFamily::Hmac) {
             let verified = secret.verify_claims(token);
@@ -278,49 +252,13 @@ impl Issuer {
         Err(UNKNOWN_KEY.into())
     }
 
-    /// Returns how often the keys have changed. Reads the file at most once a second.
+    /// Returns how often the keys have changed.
     pub fn generation(&self) -> u64 {
-        let now = now();
-        if self.checked_at.swap(now, Ordering::Relaxed) != now {
-            self.reload();
-        }
-        self.generation.load(Ordering::Acquire)
+        self.keys.lock().generation
     }
 
     /// Reads the file now. If it is unreadable, the previous keys stay in use.
     pub fn reload(&self) {
-        let Some(file) = &self.file else { return };
-        let mut keys = self.keys.lock();
-        let renewed = read(file).and_then(|contents| {
-            let same = contents == keys.contents;
-            Ok((!same).then_some((parse(self.parser, file, &contents)?, contents)))
-        });
-        match renewed {
-            Ok(None) => keys.trouble = None,
-            Ok(Some((new, contents))) => {
-                tracing::info!(keys = new.len(), "the JWT keys were reloaded");
-                *keys = Keys { contents, keys: new.into(), trouble: None };
-                self.generation.fetch_add(1, Ordering::Release);
-            }
-            Err(error) => {
-                let trouble = Some(error.to_string());
-                if keys.trouble != trouble {
-                    tracing::warn!(%error, "the new JWT keys can't be used; the previous ones stay in use");
-                    keys.trouble = trouble;
-                }
-            }
-        }
+        self.file.iter().for_each(|file| file.reload());
     }
-}
-
-fn read(file: &Path) -> Result<Vec<u8>, JwtError> {
-    let unusable = |why: String| JwtError::Keys { file: file.to_owned(), why };
-    if std::fs::metadata(file).is_ok_and(|found| found.len() > FILE_BYTES_MAX) {
-        return Err(unusable("is too large for a file of keys".to_owned()));
-    }
-    std::fs::read(file).map_err(|error| unusable(format!("can't be read: {error}")))
-}
-
-fn parse(parser: Parser, file: &Path, contents: &[u8]) -> Result<Vec<Key>, JwtError> {
-    parser(contents).map_err(|why| JwtError::Keys { file: file.to_owned(), why })
 }
