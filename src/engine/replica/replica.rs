@@ -118,18 +118,22 @@ impl Replica {
     pub fn install(&self, index: u64, state: State) {
         let observers = self.observers.write();
         let StatsAnswer { revision, level, .. } = state.read(&Stats).unwrap_or_default();
-        {
+        let former = {
             let mut applied = self.applied.write();
             self.level.store(level, Ordering::Release);
-            *applied = Applied { index, revision, state: state.clone() };
+            let former = std::mem::replace(&mut *applied, Applied { index, revision, state: state.clone() });
             self.publish(&state);
             self.index.store(index, Ordering::Release);
-        }
+            former
+        };
         for observer in observers.iter() {
             observer.installed(index, &state);
         }
         self.indexes.reached(index);
         self.revisions.reached(revision);
+        // Freeing a large state takes long, so no reader may wait for it.
+        drop(observers);
+        drop(former);
     }
 
     /// Copies the instance id and the rules' revision into the atomics that requests read without
