@@ -1,17 +1,18 @@
 //! The accepting end of a link.
 
 use std::{
+    future::poll_fn,
     mem,
     pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
-use futures::{Stream, StreamExt};
+use futures::{SinkExt, Stream, StreamExt};
 use prost::Message;
 use tokio::{
     io::ReadHalf,
@@ -24,6 +25,9 @@ use crate::{
     Frames, Wire,
     frames::{BUFFER_BYTES, WRITE_BATCH_BYTES},
 };
+
+/// A write buffer that has grown beyond this size is freed after its message.
+const BUFFER_KEPT_BYTES: usize = 128 << 10;
 
 /// The limits that the accepting side applies to the side that dialled.
 #[derive(Clone, Copy, Debug)]
@@ -62,11 +66,32 @@ where
     // No size limit here: the code that builds the outgoing messages already limits their size.
     let mut writing = FramedWrite::with_capacity(writing, Frames::<Sent, Incoming>::new(usize::MAX), BUFFER_BYTES);
     writing.set_backpressure_boundary(WRITE_BATCH_BYTES);
-    let answers = futures::stream::poll_fn(move |context| match outgoing.poll_next_unpin(context) {
+    let mut answers = futures::stream::poll_fn(move |context| match outgoing.poll_next_unpin(context) {
         Poll::Pending if asked.swap(false, Ordering::Relaxed) => Poll::Ready(Some(Sent::default())),
         polled => polled,
+    })
+    .fuse();
+    let mut has_grown = false;
+    // Ask for a message only when the one before it is written, so that a peer that doesn't read
+    // costs no second message.
+    let sent = poll_fn(|context| {
+        loop {
+            ready!(writing.poll_ready_unpin(context))?;
+            if mem::take(&mut has_grown) {
+                *writing.write_buffer_mut() = writing.write_buffer()[..].into();
+            }
+            match answers.poll_next_unpin(context) {
+                Poll::Ready(Some(answer)) => writing.start_send_unpin(answer)?,
+                Poll::Ready(None) => return writing.poll_close_unpin(context),
+                Poll::Pending => {
+                    ready!(writing.poll_flush_unpin(context))?;
+                    return Poll::Pending;
+                }
+            }
+            has_grown = writing.write_buffer().len() > BUFFER_KEPT_BYTES;
+        }
     });
-    answers.map(Ok).forward(writing).await.map_err(Status::from)
+    sent.await.map_err(Status::from)
 }
 
 /// The incoming messages of a link, without its pings. The stream always ends with an error.

@@ -14,6 +14,8 @@ mod incoming;
 mod last_heard;
 pub mod limits;
 #[cfg(not(madsim))]
+pub mod messages;
+#[cfg(not(madsim))]
 pub mod open_files;
 #[cfg(madsim)]
 mod simulated;
@@ -26,3 +28,12 @@ pub use simulated::{CertificateName, Connection, Incoming};
 #[cfg(not(madsim))]
 pub use tls::BetweenMembers;
 pub use tls::TlsFiles;
+
+/// Builds the response for a stream. Simulated gRPC encodes no messages.
+#[cfg(madsim)]
+pub mod messages {
+    /// See the real `respond`.
+    pub fn respond<T>(messages: T) -> tonic::Response<T> {
+        tonic::Response::new(messages)
+    }
+}

@@ -32,6 +32,8 @@ pub use self::{
 pub static WATCHES: Gauge = Gauge::new();
 /// Watches that read history, because they started at a past revision or fell behind.
 pub static WATCHES_BEHIND: Gauge = Gauge::new();
+/// Watch streams that were aborted, because they weren't read while others waited for memory.
+pub static WATCH_STREAMS_ABORTED: Counter = Counter::new();
 /// Connected Redis clients.
 pub static REDIS_CONNECTIONS: Gauge = Gauge::new();
 /// Connected ZooKeeper clients.
@@ -120,4 +122,6 @@ pub fn write(text: &mut Text) {
     ] {
         text.single(name, "gauge", help, gauge.get());
     }
+    let help = "Watch streams that were aborted, because they weren't read while others waited for memory.";
+    text.single("watch_streams_aborted_total", "counter", help, WATCH_STREAMS_ABORTED.get());
 }

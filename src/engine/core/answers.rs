@@ -8,12 +8,13 @@ use crate::calls::Call;
 use crate::check::{check_limit, check_name, check_span};
 use crate::command::{Request, RequestId, Revision, SessionId};
 use crate::hash;
+use crate::keyspace::Keyspace;
 use crate::limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX};
-use crate::outcome::{ClaimView, Reply};
+use crate::outcome::{Change, ClaimView, Reply};
 use crate::query::{
-    CallsOf, Changes, ChangesAnswer, ClaimByKey, EndOf, Excess, FirstAnswer, HistoryAnswer, KeyHistory, Memory,
-    MemoryAnswer, Owner, OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Session, SessionView, Sessions,
-    Stats, StatsAnswer,
+    CallsOf, ChangeOf, Changes, ChangesAnswer, ClaimByKey, EndOf, Excess, FirstAnswer, HistoryAnswer, IsSpilled,
+    KeyHistory, Memory, MemoryAnswer, Owner, OwnerAnswer, Query, Queue, QueueAnswer, QueueSummary, Queues, Revisions,
+    RevisionsAnswer, Session, SessionView, Sessions, Stats, StatsAnswer,
 };
 use crate::refusal::Refusal;
 use crate::span::Interval;
@@ -158,15 +159,7 @@ impl Query for Changes {
 
     fn answer(&self, state: &State) -> Result<ChangesAnswer, Refusal> {
         let keyspace = &state.keyspace;
-        if self.from == 0 {
-            return Err(Refusal::InvalidArgument("revisions begin at 1".to_owned()));
-        }
-        if self.from <= keyspace.compacted {
-            return Err(Refusal::RevisionCompacted { requested: self.from, compacted: keyspace.compacted });
-        }
-        if self.from > keyspace.revision.saturating_add(1) {
-            return Err(Refusal::RevisionFuture { requested: self.from, newest: keyspace.revision });
-        }
+        check_start(keyspace, self.from)?;
         let mut bytes = 0;
         let mut answer = Vec::new();
         for change in keyspace.changes(self.from, self.before) {
@@ -179,6 +172,46 @@ impl Query for Changes {
         }
         Ok(answer)
     }
+}
+
+impl Query for Revisions<'_> {
+    type Answer = RevisionsAnswer;
+
+    fn answer(&self, state: &State) -> Result<RevisionsAnswer, Refusal> {
+        check_start(&state.keyspace, self.from)?;
+        Ok(state.keyspace.search(&Interval::from(self.span), self.from, self.visits_max))
+    }
+}
+
+impl Query for ChangeOf<'_> {
+    type Answer = Change;
+
+    fn answer(&self, state: &State) -> Result<Change, Refusal> {
+        check_start(&state.keyspace, self.revision)?;
+        state.keyspace.change_of(self.span, self.revision, self.before).map_err(|error| error.refusal(self.revision))
+    }
+}
+
+impl Query for IsSpilled<'_> {
+    type Answer = bool;
+
+    fn answer(&self, state: &State) -> Result<bool, Refusal> {
+        Ok(state.keyspace.get_at(self.0, self.1).is_some_and(|version| version.is_spilled()))
+    }
+}
+
+/// Checks that the history has every change from this revision on.
+fn check_start(keyspace: &Keyspace, from: Revision) -> Result<(), Refusal> {
+    if from == 0 {
+        return Err(Refusal::InvalidArgument("revisions begin at 1".to_owned()));
+    }
+    if from <= keyspace.compacted {
+        return Err(Refusal::RevisionCompacted { requested: from, compacted: keyspace.compacted });
+    }
+    if from > keyspace.revision.saturating_add(1) {
+        return Err(Refusal::RevisionFuture { requested: from, newest: keyspace.revision });
+    }
+    Ok(())
 }
 
 impl Query for Excess {

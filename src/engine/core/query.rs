@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::command::{Request, Revision, SessionId, SessionKind, Token, Txn};
+use crate::command::{Request, Revision, SessionId, SessionKind, Span, Token, Txn};
 use crate::outcome::{Change, ClaimView};
 use crate::refusal::Refusal;
 use crate::state::State;
@@ -231,6 +231,42 @@ pub struct Changes {
 
 /// The answer to a [`Changes`] query.
 pub type ChangesAnswer = Vec<Arc<Change>>;
+
+/// Lists the revisions that changed a key of a span. It visits the span's keys or the versions
+/// since `from`, whichever are fewer, and reads no spilled version. Answer: [`RevisionsAnswer`].
+#[derive(Clone, Copy, Debug)]
+pub struct Revisions<'a> {
+    /// The keys.
+    pub span: &'a Span,
+    /// The first revision to look at. It is checked like [`Changes::from`].
+    pub from: Revision,
+    /// The search stops after about this many keys and versions.
+    pub visits_max: usize,
+}
+
+/// The answer to a [`Revisions`] query.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevisionsAnswer {
+    /// The revisions that changed the span, oldest first.
+    pub revisions: Vec<Revision>,
+    /// The list is complete up to this revision, which is the newest unless the search stopped.
+    pub upto: Revision,
+}
+
+/// Reads the events of one revision for the keys of a span. Answer: [`Change`].
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeOf<'a> {
+    /// The keys.
+    pub span: &'a Span,
+    /// The revision. It is checked like [`Changes::from`].
+    pub revision: Revision,
+    /// See [`Changes::before`].
+    pub before: bool,
+}
+
+/// Checks whether a read of this key at this revision needs a [spill](crate::spill). Answer: `bool`.
+#[derive(Clone, Copy, Debug)]
+pub struct IsSpilled<'a>(pub &'a [u8], pub Revision);
 
 /// Finds the revision to compact to, so that the history fits in `bytes_max`. Answer:
 /// `Option<Revision>`, which is `None` if the history already fits.

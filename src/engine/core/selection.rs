@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::ids::Revision;
 
 /// A set of keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Span {
     /// One key.
     Key(Bytes),

@@ -45,6 +45,16 @@ pub(crate) fn below(name: &[u8]) -> Interval {
 }
 
 impl Span {
+    /// Whether the key is in the span.
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Key(only) => only == key,
+            Self::Between { start, end } => start.as_ref() <= key && key < end.as_ref(),
+            Self::Prefix(prefix) => key.starts_with(prefix),
+            Self::From(start) => start.as_ref() <= key,
+        }
+    }
+
     /// Returns the first key and the exclusive end. The end is `None` if the span is unbounded.
     pub fn edges(&self) -> (Bytes, Option<Bytes>) {
         match self {

@@ -6,8 +6,8 @@
 //! memory for its answer, and is eventually answered from a newer state.
 
 use ringfence_core::{
-    KeyVersion, Refusal,
-    query::{HistoryAnswer, KeyHistory, Query, Range, RangeAnswer, Stats, StatsAnswer, WholeRange},
+    KeyVersion, Op, OpReply, Refusal, Txn, TxnReply,
+    query::{HistoryAnswer, KeyHistory, Query, Range, RangeAnswer, ReadTxn, Stats, StatsAnswer, WholeRange},
 };
 use ringfence_replica::Replica;
 
@@ -21,13 +21,12 @@ use crate::{
 
 /// A query whose answer may be large.
 pub trait Large: Query<Answer: Send> + Guarded + Clone + Send + Sync + 'static {
-    /// Whether the query visits so many keys that it should run on a blocking thread.
+    /// Whether the query should run on a blocking thread, because it visits many keys, or may read
+    /// spilled versions from a file.
     ///
     /// # Errors
     /// The refusal of an invalid query.
-    fn is_long(&self, _replica: &Replica) -> Result<bool, Refusal> {
-        Ok(false)
-    }
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal>;
 
     /// The memory that an answer takes.
     fn size(answer: &Self::Answer) -> Size;
@@ -56,15 +55,51 @@ impl Large for WholeRange {
 /// A key's history, read together with the statistics, which say up to which revision the history
 /// was compacted.
 impl Large for (KeyHistory, Stats) {
+    fn is_long(&self, _replica: &Replica) -> Result<bool, Refusal> {
+        Ok(true)
+    }
+
     fn size((history, _): &(HistoryAnswer, StatsAnswer)) -> Size {
         size_of(&history.versions)
     }
 }
 
+impl Large for ReadTxn {
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal> {
+        Ok(has_long_range(&self.0, replica))
+    }
+
+    fn size(reply: &TxnReply) -> Size {
+        Size::Bytes(reply_bytes(reply))
+    }
+}
+
+/// An invalid range isn't long. The read refuses it, if it is in the branch that runs.
+fn has_long_range(txn: &Txn, replica: &Replica) -> bool {
+    txn.then.iter().chain(&txn.otherwise).any(|op| match op {
+        Op::Range(range) => range.is_long(replica) == Ok(true),
+        Op::Txn(inner) => has_long_range(inner, replica),
+        _ => false,
+    })
+}
+
+fn reply_bytes(reply: &TxnReply) -> usize {
+    let bytes = |result: &OpReply| match result {
+        OpReply::Range(answer) => wire_bytes(&answer.keys),
+        OpReply::Txn(inner) => reply_bytes(inner),
+        _ => 0,
+    };
+    reply.results.iter().map(bytes).sum()
+}
+
 /// Estimates the size of these versions on the wire.
 pub(crate) fn size_of(versions: &[KeyVersion]) -> Size {
+    Size::Bytes(wire_bytes(versions))
+}
+
+fn wire_bytes(versions: &[KeyVersion]) -> usize {
     const FIXED: usize = 48;
-    Size::Bytes(versions.iter().map(|version| FIXED + version.key.len() + version.value.len()).sum())
+    versions.iter().map(|version| FIXED + version.key.len() + version.value.len()).sum()
 }
 
 /// An answer with its share of the memory budget.

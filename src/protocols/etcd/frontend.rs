@@ -114,6 +114,16 @@ pub fn until<T: Send + 'static>(
     answers.boxed()
 }
 
+/// Builds the response for a stream whose messages count against the budget for watches.
+pub fn counted<T: prost::Message + 'static>(
+    answers: BoxStream<'static, Result<T, Status>>,
+    outbox: ringfence_service::watch::Outbox,
+) -> tonic::Response<BoxStream<'static, Result<T, Status>>> {
+    let mut response = ringfence_listen::messages::respond(answers);
+    response.extensions_mut().insert(outbox);
+    response
+}
+
 /// Converts a response header to etcd's form.
 pub fn header(header: Header) -> Option<ResponseHeader> {
     let Header { cluster, member, revision, term, .. } = header;

@@ -84,5 +84,10 @@ fn requests(Backend { callers, members, settings, .. }: &Backend<'_>, etcd: &rin
     let identified =
         tower::util::MapRequestLayer::new(move |request: axum::extract::Request| identify(&callers, request));
     let guard = ringfence_http::Guard::new(members.clone(), settings.http_names.clone(), settings.http_origins.clone());
-    guard.protect(routes.layer(identified)).layer(axum::middleware::from_fn_with_state(service, measured::request))
+    let delivered = tower::util::MapResponseLayer::new(|response: axum::response::Response| {
+        transport::deliver_response(response.map(tonic::body::Body::new))
+    });
+    guard
+        .protect(routes.layer(identified).layer(delivered))
+        .layer(axum::middleware::from_fn_with_state(service, measured::request))
 }

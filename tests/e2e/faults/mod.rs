@@ -11,5 +11,6 @@ mod networks;
 mod overloaded;
 mod rolled_back;
 mod small_volumes;
+mod stalled_watchers;
 mod under_load;
 mod unreachable;

@@ -14,6 +14,7 @@
 
 pub(crate) mod history;
 pub(crate) mod packed;
+mod search;
 mod verify;
 
 use std::io;

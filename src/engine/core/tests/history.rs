@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringfence_core::query::{Changes, Excess, KeyHistory, Range, Select, Stats};
+use ringfence_core::query::{ChangeOf, Changes, Excess, KeyHistory, Range, Revisions, Select, Stats};
 use ringfence_core::snapshot::Record;
 use ringfence_core::spill::SpillLimits;
 use ringfence_core::{Command, Delete, Entry, Op, Put, Refusal, Request, Span, State, Txn};
@@ -186,4 +186,52 @@ fn unreadable_spilled_history_is_refused_as_compacted() {
     assert_eq!(changes(3001).unwrap().len() as u64, WRITES - 3000);
     let error = state.records().find_map(Result::err).unwrap();
     assert_eq!(error.to_string(), "history up to revision 3000 can't be read back: a version isn't what was written");
+}
+
+fn spans() -> [Span; 6] {
+    let between = |start, end| Span::Between { start: key(start), end: key(end) };
+    [
+        Span::Key(key(3)),
+        Span::Key("absent".into()),
+        Span::Prefix("key/".into()),
+        between(2, 5),
+        between(5, 2),
+        Span::From(key(6)),
+    ]
+}
+
+#[test]
+fn a_search_finds_what_reading_all_changes_finds() {
+    let mut state = written();
+    let both = [2, 6].map(|number| Op::Put(Put::new(key(number), "both")));
+    apply(&mut state, Command::Txn(Txn { then: both.into(), ..Txn::default() }));
+    apply(&mut state, Command::Compact { revision: 1000 });
+    let newest = state.read(&Stats).unwrap().revision;
+    for (span, from) in spans().iter().flat_map(|span| [1001, 5990, newest, newest + 1].map(|from| (span, from))) {
+        let mut expected = Vec::new();
+        for change in state.read(&Changes { from, bytes_max: usize::MAX, before: true }).unwrap() {
+            let shown = |event: &ringfence_core::Event| (event.version(), event.prev());
+            let own: Vec<_> = change.events.iter().filter(|event| span.contains(event.key())).map(shown).collect();
+            let found = state.read(&ChangeOf { span, revision: change.revision, before: true }).unwrap();
+            assert_eq!(found.events.iter().map(shown).collect::<Vec<_>>(), own, "{span:?} at {}", change.revision);
+            expected.extend((!own.is_empty()).then_some(change.revision));
+        }
+        for visits_max in [0, 1, 50, 3000, usize::MAX] {
+            let found = state.read(&Revisions { span, from, visits_max }).unwrap();
+            let known = &expected[..expected.partition_point(|revision| *revision <= found.upto)];
+            assert_eq!(found.revisions, known, "{span:?} from {from} in {visits_max} visits");
+            assert!(found.upto == newest || visits_max < usize::MAX);
+        }
+    }
+    let compacted = state.read(&Revisions { span: &spans()[1], from: 1000, visits_max: usize::MAX });
+    assert_eq!(compacted, Err(Refusal::RevisionCompacted { requested: 1000, compacted: 1000 }));
+}
+
+#[test]
+fn a_search_for_a_quiet_key_passes_over_the_changes_of_other_keys() {
+    let mut state = written();
+    apply(&mut state, Command::Txn(Txn { then: vec![Op::Put(Put::new("quiet", "x"))], ..Txn::default() }));
+    let newest = state.read(&Stats).unwrap().revision;
+    let found = state.read(&Revisions { span: &Span::Prefix("qu".into()), from: 1, visits_max: 3 }).unwrap();
+    assert_eq!((found.revisions, found.upto), (vec![newest], newest));
 }

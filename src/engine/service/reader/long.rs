@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ringfence_core::{
     Refusal, Span,
-    query::{LargerThan, Range, Select},
+    query::{IsSpilled, LargerThan, Range, Select},
 };
 use ringfence_replica::{Replica, blocking};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -102,13 +102,13 @@ impl Default for LongReads {
 }
 
 impl LongReads {
-    /// Whether this range is a long read.
+    /// Whether this range is a long read: it visits many keys, or reads a file.
     ///
     /// # Errors
     /// The refusal of an invalid range.
     pub fn is_long(replica: &Replica, range: &Range) -> Result<bool, Refusal> {
         match &range.select {
-            Select::Span(Span::Key(_)) => Ok(false),
+            Select::Span(Span::Key(key)) => Ok(range.revision != 0 && replica.read(&IsSpilled(key, range.revision))?),
             // A read at a past revision also visits the history, so the number of live keys doesn't
             // limit its cost.
             _ if range.revision != 0 => Ok(true),

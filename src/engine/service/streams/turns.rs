@@ -6,8 +6,14 @@ use ringfence_core::{KeyVersion, Revision};
 
 use crate::{
     Service, ServiceError,
-    watch::{Backlog, Begin, Delivery, End, Filter, Mailbox, Pause, Portion, Step, TooLarge, Watching, Wording},
+    watch::{
+        Backlog, Begin, Delivery, End, Filter, Mailbox, Outbox, Pause, Portion, Step, TooLarge, Watching, Wording,
+    },
 };
+
+/// A stream yields to other tasks after this many turns without an update. All of its 100 000
+/// watches take such a turn when the access rules change, or a snapshot replaces the state.
+const IDLE_TURNS_MAX: usize = 128;
 
 /// One open watch of a stream.
 pub struct Open<T> {
@@ -68,15 +74,21 @@ pub struct Turns<W, T> {
     service: Service,
     mailbox: Mailbox,
     pause: Pause,
+    outbox: Outbox,
+    /// The watch whose backlog has more messages. No other watch gets a turn until they are sent,
+    /// so that the outbox counts all that the stream holds.
+    unfinished: Option<u64>,
+    /// The number of turns since the last update.
+    idle_turns: usize,
     open: BTreeMap<u64, Open<T>>,
     wording: PhantomData<fn() -> W>,
 }
 
 impl<W: Wording, T> Turns<W, T> {
     /// Creates an empty set of watches for this service's caller.
-    pub fn new(service: Service) -> Self {
+    pub fn new(service: Service, outbox: Outbox) -> Self {
         let (mailbox, pause, open) = (Mailbox::default(), Pause::default(), BTreeMap::new());
-        Self { service, mailbox, pause, open, wording: PhantomData }
+        Self { service, mailbox, pause, outbox, unfinished: None, idle_turns: 0, open, wording: PhantomData }
     }
 
     /// Starts a watch under a number that no other watch has.
@@ -107,6 +119,11 @@ impl<W: Wording, T> Turns<W, T> {
     /// Ends a watch.
     pub fn end(&mut self, number: u64) -> Option<Open<T>> {
         self.open.remove(&number)
+    }
+
+    /// Ends all watches.
+    pub fn clear(&mut self) {
+        self.open.clear();
     }
 
     /// The watch with this number.
@@ -167,20 +184,29 @@ impl<W: Wording, T> Turns<W, T> {
 
     /// Waits until [`Self::take`] may return an update. Cancel safe.
     pub async fn ready(&self) {
+        if self.unfinished.is_none() {
+            self.outbox.empty();
+        }
         self.pause.turn(&self.mailbox).await;
     }
 
     /// Returns the next update of the watch whose turn it is, if that watch has an update. Not
     /// cancel safe: the watch would lose its turn, though no events.
     pub async fn take(&mut self) -> Option<(u64, Update<W::Event, T>)> {
-        let number = self.mailbox.take()?;
+        let update = self.next().await;
+        self.idle_turns = if update.is_some() { 0 } else { self.idle_turns + 1 };
+        if self.idle_turns == IDLE_TURNS_MAX {
+            self.idle_turns = 0;
+            tokio::task::yield_now().await;
+        }
+        update
+    }
+
+    async fn next(&mut self) -> Option<(u64, Update<W::Event, T>)> {
+        let number = self.unfinished.take().or_else(|| self.mailbox.take())?;
         let open = self.open.get_mut(&number)?;
-        if open.backlog.next_revision().is_some() {
-            // Use this turn to send the backlog. Queue the watch again, because it may have been
-            // woken for newer changes.
-            self.mailbox.ready(number);
-        } else {
-            match open.watching.step_in_turn().await {
+        if open.backlog.next_revision().is_none() {
+            match open.watching.step_into(&self.outbox).await {
                 Step::Idle | Step::Again => return None,
                 Step::Snapshot { revision, keys, complete } => {
                     return Some((number, Update::Snapshot { revision, keys, complete }));
@@ -198,6 +224,7 @@ impl<W: Wording, T> Turns<W, T> {
         match open.backlog.next::<W>(&open.watching, open.delivery) {
             Ok(events) => {
                 if open.backlog.next_revision().is_some() {
+                    self.unfinished = Some(number);
                     self.mailbox.ready(number);
                 }
                 self.pause.begin(|| self.service.member().hub.watches());

@@ -4,7 +4,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::{
     Service, ServiceError,
-    watch::{Begin, Filter, Mailbox, Pause, Step, Watching},
+    watch::{Begin, Filter, Mailbox, Outbox, Pause, Step, Watching},
 };
 
 /// An open watch. Dropping it ends the watch.
@@ -12,6 +12,7 @@ pub struct WatchStream {
     service: Service,
     mailbox: Mailbox,
     pause: Pause,
+    outbox: Outbox,
     /// The watch itself. It selects the matching events from a change, and reports the progress.
     pub watching: Watching,
 }
@@ -22,22 +23,36 @@ impl WatchStream {
     /// # Errors
     /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
     pub async fn open(service: &Service, filter: Filter, begin: Begin) -> Result<Self, ServiceError> {
+        Self::open_into(Outbox::new(service), service, filter, begin).await
+    }
+
+    /// Like [`WatchStream::open`], for a stream that has its outbox already.
+    ///
+    /// # Errors
+    /// As for [`WatchStream::open`].
+    pub async fn open_into(
+        outbox: Outbox,
+        service: &Service,
+        filter: Filter,
+        begin: Begin,
+    ) -> Result<Self, ServiceError> {
         let mailbox = Mailbox::default();
         service.member().reader.own_writes_published().await;
         let watching = service.watch(filter, begin, &mailbox, 0).await?;
-        Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), watching })
+        Ok(Self { service: service.clone(), mailbox, pause: Pause::default(), outbox, watching })
     }
 
     /// Waits for events, a part of a snapshot, or the end of the watch. Returns [`Step::Idle`] only
     /// if nothing happened until `idle_at`. Not cancel safe.
     pub async fn next(&mut self, idle_at: Option<Instant>) -> Step {
         loop {
+            self.outbox.empty();
             tokio::select! {
                 biased;
                 () = self.pause.turn(&self.mailbox) => self.mailbox.take(),
                 () = sleep_until(idle_at.unwrap_or_else(Instant::now)), if idle_at.is_some() => return Step::Idle,
             };
-            let step = self.watching.step_in_turn().await;
+            let step = self.watching.step_into(&self.outbox).await;
             match step {
                 Step::Idle | Step::Again => continue,
                 Step::Events(_) => self.pause.begin(|| self.service.member().hub.watches()),

@@ -9,13 +9,12 @@ use ringfence_metrics::{WATCHES, WATCHES_BEHIND};
 use super::mailbox::Mailbox;
 
 /// Maximum bytes of buffered changes for one watch. A watch that exceeds the limit reads from
-/// history until it has caught up. A client that keeps reading is seldom this far behind, and a
-/// thousand stalled clients cost a gigabyte at most. The real cost is usually much lower, since
-/// watches share the changes with each other and with history.
+/// history until it has caught up. A client that keeps reading is seldom this far behind.
 pub const WATCH_BUFFER_BYTES_MAX: usize = 1 << 20;
-/// Maximum bytes of buffered changes for all watches of one stream. With many watches, each gets a
-/// smaller buffer.
-pub const STREAM_BUFFER_BYTES_MAX: usize = 1 << 30;
+/// The approximate size of an event without its key and values.
+const EVENT_BYTES: usize = 96;
+/// An empty buffer keeps room for this many changes, and frees what a burst has added.
+const KEPT_PLACES: usize = 64;
 
 /// Selects the events of a watch.
 #[derive(Clone, Debug)]
@@ -43,7 +42,7 @@ impl Filter {
 
     /// Whether the filter accepts this event.
     pub fn passes(&self, event: &Event) -> bool {
-        self.wants(event.kind()) && contains(&self.span, event.key())
+        self.wants(event.kind()) && self.span.contains(event.key())
     }
 }
 
@@ -80,10 +79,26 @@ impl Position {
         self.live = live;
     }
 
+    /// Moves the cursor past these changes, which were the oldest in the buffer. Returns whether the
+    /// buffer is now empty.
+    pub fn pass(&mut self, changes: &[Arc<Change>]) -> bool {
+        for change in changes {
+            self.next = change.revision + 1;
+            // The hub may have dropped the buffer meanwhile.
+            if self.waiting.pop_front().is_some() {
+                self.bytes = self.bytes.saturating_sub(change_bytes(change));
+            }
+        }
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to(KEPT_PLACES);
+        }
+        self.waiting.is_empty()
+    }
+
     /// Drops the buffer. The watch reads those changes from history instead.
     pub fn fall_back(&mut self) {
         self.turn(false);
-        self.waiting.clear();
+        self.waiting = VecDeque::new();
         self.bytes = 0;
     }
 }
@@ -92,7 +107,6 @@ impl Feed {
     /// Creates a feed whose next revision is `next`.
     pub fn new(id: u64, number: u64, filter: Filter, mailbox: Mailbox, next: Revision, live: bool) -> Self {
         let position = Position { next, live, waiting: VecDeque::new(), bytes: 0 };
-        mailbox.joined();
         WATCHES.add_one();
         if !live {
             WATCHES_BEHIND.add_one();
@@ -136,8 +150,7 @@ impl Feed {
             // No earlier change concerns this watch, so move the cursor forward to this change.
             position.next = change.revision;
         }
-        let capacity = WATCH_BUFFER_BYTES_MAX.min(STREAM_BUFFER_BYTES_MAX / self.mailbox.watches());
-        if position.bytes + bytes > capacity {
+        if position.bytes + bytes > WATCH_BUFFER_BYTES_MAX {
             #[cfg(madsim)]
             ringfence_probes::hit(ringfence_probes::marks::WATCHED_THROUGH_SNAPSHOT);
             position.fall_back();
@@ -152,7 +165,6 @@ impl Feed {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        self.mailbox.left();
         WATCHES.take_one();
         self.position.get_mut().turn(true);
     }
@@ -160,17 +172,6 @@ impl Drop for Feed {
 
 /// A change's approximate size in bytes.
 pub fn change_bytes(change: &Change) -> usize {
-    const FIXED: usize = 96;
-    let event = |event: &Event| FIXED + event.key().len() + event.value_bytes() + event.prev_value_bytes();
+    let event = |event: &Event| EVENT_BYTES + event.key().len() + event.value_bytes() + event.prev_value_bytes();
     change.events.iter().map(event).sum()
-}
-
-/// Whether the key is in the span.
-pub fn contains(span: &Span, key: &[u8]) -> bool {
-    match span {
-        Span::Key(only) => only == key,
-        Span::Between { start, end } => start.as_ref() <= key && key < end.as_ref(),
-        Span::Prefix(prefix) => key.starts_with(prefix),
-        Span::From(start) => start.as_ref() <= key,
-    }
 }

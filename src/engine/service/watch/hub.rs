@@ -7,21 +7,22 @@ use std::sync::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_core::{Change, Outcome, Reply, Revision, State, query::Stats};
+use ringfence_core::{Change, EventKind, Outcome, Reply, Revision, State, query::Stats};
 use ringfence_replica::{Observer, Replica};
-use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
+    catch_up::CatchUp,
     feed::{Feed, Filter, change_bytes},
     index::Index,
     mailbox::Mailbox,
+    outbox::Budget,
     probation::Probation,
     signals::{Signal, Signals},
 };
 
-/// Maximum number of watches that read history or a snapshot at once. Each watch gives up its turn
-/// after one message, so that even thousands of lagging watches never delay the reply to a write.
-const CATCHING_UP_MAX: usize = 2;
+/// The hub sweeps the buffers each time that it has buffered this many bytes. So all buffers
+/// together hold about twice as much at most, however many clients have stopped reading.
+pub(super) const SWEEP_BYTES: usize = 32 << 20;
 
 /// The starting point of a watch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +40,8 @@ pub enum Begin {
 pub struct Hub {
     pub(crate) replica: Arc<Replica>,
     feeds: Mutex<Feeds>,
-    catching_up: Semaphore,
+    pub(super) catch_up: Arc<CatchUp>,
+    pub(super) budget: Arc<Budget>,
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,
@@ -59,6 +61,39 @@ struct Feeds {
     /// snapshot since that revision was compacted.
     compacted: Option<Arc<Change>>,
     index: Index,
+    /// The revision at which the last sweep ran.
+    swept: Revision,
+    /// The bytes that were buffered since then. Feeds with the same span share theirs.
+    buffered: usize,
+}
+
+impl Feeds {
+    fn buffer(&mut self, change: &Arc<Change>) {
+        self.index.split(change, |group, own| {
+            let bytes = change_bytes(own);
+            let has = |kind| own.events.iter().any(|event| event.kind() == kind);
+            let kinds = [EventKind::Put, EventKind::Delete].map(|kind| has(kind).then_some(kind));
+            self.buffered += bytes;
+            for feed in group.feeds().filter(|feed| kinds.iter().flatten().any(|kind| feed.filter().wants(*kind))) {
+                self.buffered += size_of::<Arc<Change>>();
+                feed.push(own, bytes);
+            }
+        });
+        if self.buffered > SWEEP_BYTES {
+            self.sweep(change.revision);
+        }
+    }
+
+    /// Sends to history each feed that still buffers a change from before the last sweep.
+    fn sweep(&mut self, revision: Revision) {
+        for feed in self.index.all() {
+            let mut position = feed.position();
+            if position.waiting.front().is_some_and(|oldest| oldest.revision <= self.swept) {
+                position.fall_back();
+            }
+        }
+        (self.swept, self.buffered) = (revision, 0);
+    }
 }
 
 impl Hub {
@@ -67,7 +102,8 @@ impl Hub {
         let hub = Arc::new(Self {
             feeds: Mutex::new(Feeds { published: replica.revision(), ..Feeds::default() }),
             replica: replica.clone(),
-            catching_up: Semaphore::new(CATCHING_UP_MAX),
+            catch_up: Arc::new(CatchUp::new(replica.clone())),
+            budget: Arc::default(),
             claims: Signals::default(),
             queues: Signals::default(),
             queue_orders: Signals::default(),
@@ -92,12 +128,6 @@ impl Hub {
         drop(feeds);
         feed.ready();
         feed
-    }
-
-    /// Waits until a lagging watch may catch up. Dropping the permit ends its turn. Cancel safe.
-    pub async fn turn(&self) -> Option<SemaphorePermit<'_>> {
-        // The semaphore is never closed, so this can't fail.
-        self.catching_up.acquire().await.ok()
     }
 
     /// Returns a signal that is raised when the claim with this key is granted or removed.
@@ -139,14 +169,7 @@ impl Hub {
         {
             let mut feeds = self.feeds.lock();
             for change in &outcome.changes {
-                let mut bytes = None;
-                for event in &change.events {
-                    feeds.index.concerned(event.key(), |feed| {
-                        if feed.filter().wants(event.kind()) {
-                            feed.push(change, *bytes.get_or_insert_with(|| change_bytes(change)));
-                        }
-                    });
-                }
+                feeds.buffer(change);
             }
             if feeds.published == 0 && outcome.level.is_some() {
                 feeds.first = outcome.revision;

@@ -1,4 +1,4 @@
-//! Finds the watches for a key without scanning all watches.
+//! Finds the watches for a change without scanning all watches.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -6,35 +6,58 @@ use std::{
 };
 
 use bytes::Bytes;
-use ringfence_core::Span;
+use ringfence_core::{Change, Event, Span};
 
-use super::feed::{Feed, contains};
+use super::feed::Feed;
 
 /// The feeds, indexed by span. Finding the feeds for a key takes one lookup among the single-key
-/// watches, plus one lookup for each watched prefix length. Only range watches are scanned.
+/// watches, plus one lookup for each length of a stem.
 #[derive(Default)]
 pub struct Index {
-    keys: HashMap<Bytes, Vec<Arc<Feed>>>,
-    prefixes: HashMap<Bytes, Vec<Arc<Feed>>>,
-    /// The lengths of the watched prefixes, each with its number of feeds.
+    keys: HashMap<Bytes, Group>,
+    /// The prefixes and ranges, by their stem: the longest prefix that all their keys have.
+    stems: HashMap<Bytes, Vec<Group>>,
+    /// The lengths of the stems, each with its number of feeds.
     lengths: BTreeMap<usize, usize>,
-    ranges: Vec<Arc<Feed>>,
     /// All feeds, in the order in which they were added.
     all: BTreeMap<u64, Arc<Feed>>,
+}
+
+/// The feeds that watch the same span.
+pub struct Group {
+    /// The id of the group's first feed.
+    id: u64,
+    span: Span,
+    feeds: BTreeMap<u64, Arc<Feed>>,
+}
+
+impl Group {
+    fn new(feed: &Feed) -> Self {
+        Self { id: feed.id(), span: feed.span().clone(), feeds: BTreeMap::new() }
+    }
+
+    /// The feeds, in the order in which they were added.
+    pub fn feeds(&self) -> impl Iterator<Item = &Arc<Feed>> {
+        self.feeds.values()
+    }
 }
 
 impl Index {
     /// Adds a feed under its span.
     pub fn add(&mut self, feed: &Arc<Feed>) {
-        let own = feed.clone();
-        match feed.span() {
-            Span::Key(key) => self.keys.entry(key.clone()).or_default().push(own),
-            Span::Prefix(prefix) => {
-                self.prefixes.entry(prefix.clone()).or_default().push(own);
-                *self.lengths.entry(prefix.len()).or_default() += 1;
-            }
-            Span::Between { .. } | Span::From(_) => self.ranges.push(own),
-        }
+        let stem = stem(feed.span());
+        let group = if let Span::Key(_) = feed.span() {
+            self.keys.entry(stem).or_insert_with(|| Group::new(feed))
+        } else {
+            *self.lengths.entry(stem.len()).or_default() += 1;
+            let groups = self.stems.entry(stem).or_default();
+            let at = groups.iter().position(|group| group.span == *feed.span()).unwrap_or_else(|| {
+                groups.push(Group::new(feed));
+                groups.len() - 1
+            });
+            &mut groups[at]
+        };
+        group.feeds.insert(feed.id(), feed.clone());
         self.all.insert(feed.id(), feed.clone());
     }
 
@@ -43,29 +66,55 @@ impl Index {
         if self.all.remove(&feed.id()).is_none() {
             return;
         }
-        match feed.span() {
-            Span::Key(key) => remove(&mut self.keys, key, feed.id()),
-            Span::Prefix(prefix) => {
-                remove(&mut self.prefixes, prefix, feed.id());
-                if let Some(count) = self.lengths.get_mut(&prefix.len()) {
-                    *count -= 1;
-                    if *count == 0 {
-                        self.lengths.remove(&prefix.len());
-                    }
-                }
+        let stem = stem(feed.span());
+        let is_left_empty = |group: &mut Group| group.feeds.remove(&feed.id()).is_some() && group.feeds.is_empty();
+        if let Span::Key(_) = feed.span() {
+            if self.keys.get_mut(&stem).is_some_and(is_left_empty) {
+                self.keys.remove(&stem);
             }
-            Span::Between { .. } | Span::From(_) => self.ranges.retain(|other| other.id() != feed.id()),
+            return;
+        }
+        if let Some(groups) = self.stems.get_mut(&stem) {
+            groups.retain_mut(|group| !is_left_empty(group));
+            if groups.is_empty() {
+                self.stems.remove(&stem);
+            }
+        }
+        if let Some(count) = self.lengths.get_mut(&stem.len()) {
+            *count -= 1;
+            if *count == 0 {
+                self.lengths.remove(&stem.len());
+            }
         }
     }
 
-    /// Calls `call` for each feed that watches this key. The order depends only on the order of
-    /// insertion.
-    pub fn concerned(&self, key: &[u8], mut call: impl FnMut(&Arc<Feed>)) {
-        self.keys.get(key).into_iter().flatten().for_each(&mut call);
-        for prefix in self.lengths.keys().map_while(|&length| key.get(..length)) {
-            self.prefixes.get(prefix).into_iter().flatten().for_each(&mut call);
+    /// Calls `call` once for each group that the change concerns, with only that group's events.
+    /// So no watch goes through the events of other keys, however large the revision is. The order
+    /// depends only on the order of insertion.
+    pub fn split(&self, change: &Arc<Change>, mut call: impl FnMut(&Group, &Arc<Change>)) {
+        if let [only] = &change.events[..] {
+            return self.concerned(only.key()).for_each(|group| call(group, change));
         }
-        self.ranges.iter().filter(|feed| contains(feed.span(), key)).for_each(&mut call);
+        let mut parts: BTreeMap<u64, (&Group, Vec<&Event>)> = BTreeMap::new();
+        for event in &change.events {
+            for group in self.concerned(event.key()) {
+                parts.entry(group.id).or_insert((group, Vec::new())).1.push(event);
+            }
+        }
+        for (group, events) in parts.into_values() {
+            if events.len() == change.events.len() {
+                call(group, change);
+            } else {
+                let events = events.into_iter().cloned().collect();
+                call(group, &Arc::new(Change { revision: change.revision, events }));
+            }
+        }
+    }
+
+    fn concerned<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = &'a Group> {
+        let stems = self.lengths.keys().map_while(|&length| key.get(..length));
+        let wide = stems.filter_map(|stem| self.stems.get(stem)).flatten();
+        self.keys.get(key).into_iter().chain(wide.filter(|group| group.span.contains(key)))
     }
 
     /// Returns all feeds, in the order in which they were added.
@@ -79,11 +128,10 @@ impl Index {
     }
 }
 
-fn remove(map: &mut HashMap<Bytes, Vec<Arc<Feed>>>, key: &Bytes, id: u64) {
-    if let Some(feeds) = map.get_mut(key) {
-        feeds.retain(|other| other.id() != id);
-        if feeds.is_empty() {
-            map.remove(key);
-        }
+fn stem(span: &Span) -> Bytes {
+    match span {
+        Span::Key(stem) | Span::Prefix(stem) => stem.clone(),
+        Span::Between { start, end } => start.slice(..start.iter().zip(end).take_while(|(a, b)| a == b).count()),
+        Span::From(_) => Bytes::new(),
     }
 }

@@ -2,10 +2,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
 };
 
 use parking_lot::Mutex;
@@ -22,7 +19,6 @@ pub struct Mailbox {
 struct Shared {
     ready: Mutex<Ready>,
     notify: Notify,
-    watches: AtomicUsize,
 }
 
 #[derive(Default)]
@@ -42,21 +38,6 @@ impl Mailbox {
             ready.turn.push_back(number);
         }
         self.shared.notify.notify_one();
-    }
-
-    /// Counts a watch that has joined the stream.
-    pub(super) fn joined(&self) {
-        self.shared.watches.fetch_add(1, Ordering::Relaxed);
-    }
-
-    /// Counts a watch that has left the stream.
-    pub(super) fn left(&self) {
-        self.shared.watches.fetch_sub(1, Ordering::Relaxed);
-    }
-
-    /// How many watches the stream has, at least one.
-    pub(super) fn watches(&self) -> usize {
-        self.shared.watches.load(Ordering::Relaxed).max(1)
     }
 
     /// Takes the watch whose turn it is, if any is ready.

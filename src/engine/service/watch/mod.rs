@@ -7,14 +7,19 @@
 //! snapshot has replaced the state. The feed goes live under the hub's lock, and only if it has
 //! read every published revision, so no event is lost or duplicated.
 //!
+//! A member's memory for watches is bounded twice: the hub sweeps the buffers, and each stream's
+//! [`Outbox`] counts its message against one budget.
+//!
 //! Lock waiters and election observers don't watch keys. They listen to [`Signals`], and read the
 //! state when woken.
 
 mod backlog;
+mod catch_up;
 mod feed;
 mod hub;
 mod index;
 mod mailbox;
+mod outbox;
 mod pause;
 mod probation;
 mod signals;
@@ -28,7 +33,8 @@ pub use self::{
     feed::{Filter, WATCH_BUFFER_BYTES_MAX},
     hub::{Begin, Hub},
     mailbox::Mailbox,
+    outbox::{MESSAGE_BYTES, Outbox},
     pause::Pause,
     signals::{Signal, Signals},
-    watching::{End, MESSAGE_BYTES, Step, Watching},
+    watching::{End, Step, Watching},
 };

@@ -1,34 +1,26 @@
 //! Produces one watch's next message, step by step.
 //!
-//! A step never waits. The stream takes a step whenever the mailbox reports the watch as ready, and
-//! sends the result.
+//! The stream takes a step whenever the mailbox reports the watch as ready, and sends the result. A
+//! step first looks for the message, and only then moves the cursor. So a watch can drop what it
+//! has found, and wait for memory without holding any.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use ringfence_core::{
-    Change, Event, KeyVersion, Refusal, Revision, Span, limits,
-    query::{Changes, Page, Range, Select, Stats},
-};
+use ringfence_core::{Change, Event, KeyVersion, Revision, query::Stats};
 
 use super::{
-    Begin, Hub, Mailbox,
+    Begin, Hub, Mailbox, Outbox,
+    catch_up::{Found, Snapping, Wanted},
     feed::{Feed, Filter, change_bytes},
+    outbox::MESSAGE_BYTES,
 };
-
-/// The target size of a message in bytes. Once a message reaches this size, it ends at the next
-/// revision or key boundary. Each stalled client holds a copy of one message, so thousands of
-/// stalled clients cost only a few hundred MiB. Larger messages are no faster.
-pub const MESSAGE_BYTES: usize = 64 << 10;
-/// Maximum number of keys in one part of a snapshot.
-const SNAPSHOT_KEYS: usize = 1000;
 
 /// The next step of a watch.
 #[derive(Debug)]
 pub enum Step {
     /// The watch has nothing to send now. It is queued in the mailbox when it has work again.
     Idle,
-    /// None of the changes just read matches this watch. The watch is queued in the mailbox again,
+    /// The history just searched has nothing for this watch. The watch is queued in the mailbox again,
     /// so that it reads further changes.
     Again,
     /// A part of a snapshot of the watched keys.
@@ -68,13 +60,6 @@ pub enum End {
     },
     /// The access rules no longer allow the watch.
     Forbidden,
-}
-
-/// The position within a snapshot that is being sent.
-struct Snapping {
-    revision: Revision,
-    /// The last key that was sent.
-    after: Option<Bytes>,
 }
 
 /// A watch, owned by its stream. Dropping it ends the watch.
@@ -160,98 +145,92 @@ impl Watching {
         self.snapping.is_some() || !self.feed.position().live
     }
 
-    /// Takes the next step. If another step may follow, queues the watch in the mailbox again.
+    /// Takes the next step on this thread, outside the budget for messages. If another step may
+    /// follow, queues the watch in the mailbox again.
     pub fn step(&mut self) -> Step {
-        let step = self.next();
+        let found = self.look(MESSAGE_BYTES).unwrap_or_else(|wanted| self.hub.catch_up.read(&wanted));
+        self.take(found)
+    }
+
+    /// Takes a step like [`Watching::step`], but reads the state on another thread, and waits until
+    /// `outbox` has room for the message. Cancelling it loses the watch's turn, but no event.
+    pub(crate) async fn step_into(&mut self, outbox: &Outbox) -> Step {
+        loop {
+            let found = match self.look(outbox.message_bytes()) {
+                Ok(found) => found,
+                Err(wanted) => self.hub.catch_up.read_in_turn(wanted).await,
+            };
+            let bytes = found.bytes();
+            if outbox.try_fill(bytes) {
+                return self.take(found);
+            }
+            drop(found);
+            outbox.reserve(bytes).await;
+        }
+    }
+
+    /// Finds the next message if that is quick. Otherwise returns what to read from the state.
+    fn look(&self, bytes_max: usize) -> Result<Found, Wanted> {
+        let position = self.feed.position();
+        if position.live {
+            let mut bytes = 0;
+            let fitting = position.waiting.iter().take_while(|change| {
+                let is_first = bytes == 0;
+                bytes += change_bytes(change);
+                is_first || bytes <= bytes_max
+            });
+            return Ok(Found::Buffered(fitting.cloned().collect()));
+        }
+        let from = position.next;
+        drop(position);
+        if self.snapping.is_none() {
+            let founded = self.hub.founded_after(from).map(Found::Compacted);
+            if let Some(found) = founded.or_else(|| self.hub.catch_up.glance(self.feed.span(), from)) {
+                return Ok(found);
+            }
+        }
+        Err(Wanted { filter: self.filter().clone(), from, snapping: self.snapping.clone(), bytes_max })
+    }
+
+    /// Moves the cursor past what was found, and makes a step of it.
+    fn take(&mut self, found: Found) -> Step {
+        let mut is_drained = false;
+        let step = match found {
+            Found::Buffered(changes) if changes.is_empty() => Step::Idle,
+            Found::Buffered(changes) => {
+                is_drained = self.feed.position().pass(&changes);
+                #[cfg(madsim)]
+                let changes = doubled_by_mistake(changes);
+                Step::Events(changes)
+            }
+            Found::History { changes, upto } => self.passed(changes, upto),
+            Found::Keys { revision, keys, rest } => {
+                self.snapping = rest;
+                Step::Snapshot { revision, keys, complete: self.snapping.is_none() }
+            }
+            Found::Compacted(compacted) => self.overtaken(compacted),
+        };
+        // A watch with an empty buffer isn't queued. The next change will queue it.
+        if !is_drained && !matches!(step, Step::Idle | Step::Over(_)) {
+            self.feed.ready();
+        }
         // Check the permission after the step, so that the rules are as new as the step's events.
         if (self.is_allowed)() { step } else { Step::Over(End::Forbidden) }
     }
 
-    /// Takes a step like [`Watching::step`], but a watch that is behind first waits for its turn to
-    /// catch up.
-    pub(crate) async fn step_in_turn(&mut self) -> Step {
-        if !self.is_behind() {
-            return self.step();
-        }
-        let hub = self.hub.clone();
-        let _turn = hub.turn().await;
-        self.step()
-    }
-
-    fn next(&mut self) -> Step {
-        let (step, all) = match self.snapping.take() {
-            Some(snapping) => (self.snapshot_part(snapping), false),
-            None => self.live().unwrap_or_else(|| (self.history(), false)),
-        };
-        match step {
-            Step::Idle | Step::Over(_) => {}
-            // The buffer is empty, so don't queue the watch. The next change will queue it.
-            Step::Events(_) if all => {}
-            Step::Again | Step::Snapshot { .. } | Step::Events(_) => self.feed.ready(),
-        }
-        step
-    }
-
-    /// Takes changes from the buffer. The flag is true if that emptied the buffer. Returns `None`
-    /// if the watch isn't live.
-    fn live(&mut self) -> Option<(Step, bool)> {
+    /// Moves the cursor past history that was searched up to the revision `upto`.
+    fn passed(&mut self, changes: Vec<Arc<Change>>, upto: Revision) -> Step {
         let mut position = self.feed.position();
-        if !position.live {
-            return None;
-        }
-        let mut changes = Vec::new();
-        let mut bytes = 0;
-        while bytes < MESSAGE_BYTES {
-            let Some(change) = position.waiting.pop_front() else {
-                break;
-            };
-            let size = change_bytes(&change);
-            bytes += size;
-            position.bytes = position.bytes.saturating_sub(size);
-            position.next = change.revision + 1;
-            #[cfg(madsim)]
-            ringfence_probes::plant!(ChangeSentTwice => changes.push(change.clone()));
-            changes.push(change);
-        }
-        let step = if changes.is_empty() { Step::Idle } else { Step::Events(changes) };
-        Some((step, position.waiting.is_empty()))
-    }
-
-    fn history(&mut self) -> Step {
-        let from = self.feed.position().next;
-        if let Some(compacted) = self.hub.founded_after(from) {
-            return self.overtaken(compacted);
-        }
-        let newest = self.hub.replica.revision();
-        let changes = Changes { from, bytes_max: MESSAGE_BYTES, before: self.wants_prev() };
-        match self.hub.replica.read(&changes) {
-            Ok(changes) => match changes.last() {
-                Some(last) => {
-                    self.feed.position().next = last.revision + 1;
-                    self.followed = true;
-                    let mut own = changes;
-                    own.retain(|change| self.select(change).next().is_some());
-                    if own.is_empty() { Step::Again } else { Step::Events(own) }
-                }
-                None => {
-                    // Advance the cursor past the newest revision, since the last revisions may
-                    // have no changes.
-                    let mut position = self.feed.position();
-                    position.next = position.next.max(newest + 1);
-                    drop(position);
-                    self.caught_up()
-                }
-            },
-            Err(Refusal::RevisionCompacted { compacted, .. }) => self.overtaken(compacted),
-            // The only possible refusal here is a start revision in the future, so there is no
-            // history to read.
-            Err(_) => self.caught_up(),
-        }
-    }
-
-    fn caught_up(&mut self) -> Step {
+        position.next = position.next.max(upto + 1);
+        drop(position);
         self.followed = true;
-        if self.hub.go_live(&self.feed) { Step::Idle } else { Step::Again }
+        if !changes.is_empty() {
+            Step::Events(changes)
+        } else if self.hub.go_live(&self.feed) {
+            Step::Idle
+        } else {
+            Step::Again
+        }
     }
 
     fn overtaken(&mut self, compacted: Revision) -> Step {
@@ -272,36 +251,6 @@ impl Watching {
         drop(position);
         self.snapping = Some(Snapping { revision, after: None });
     }
-
-    fn snapshot_part(&mut self, snapping: Snapping) -> Step {
-        let Snapping { revision, after } = snapping;
-        let span = match rest(self.feed.span(), after) {
-            // Handle revision 0, the empty state, separately: in a range query, 0 would mean the
-            // newest revision.
-            Some(span) if revision > 0 => span,
-            _ => {
-                return Step::Snapshot { revision, keys: Vec::new(), complete: true };
-            }
-        };
-        let range = Range { limit: SNAPSHOT_KEYS, revision, ..Range::new(Select::Span(span)) };
-        match self.hub.replica.read(&Page { range, bytes_max: MESSAGE_BYTES }) {
-            Ok(answer) => {
-                let complete = !answer.more;
-                if let Some(last) = answer.keys.last().filter(|_| !complete) {
-                    self.snapping = Some(Snapping { revision, after: Some(last.key.clone()) });
-                }
-                Step::Snapshot { revision, keys: answer.keys, complete }
-            }
-            // The snapshot's revision was compacted, so start over with the newest state.
-            Err(Refusal::RevisionCompacted { .. }) => {
-                self.begin_snapshot();
-                Step::Again
-            }
-            // The range was validated when the watch began, so an error can only mean that no keys
-            // are left in it.
-            Err(_) => Step::Snapshot { revision, keys: Vec::new(), complete: true },
-        }
-    }
 }
 
 impl Drop for Watching {
@@ -310,26 +259,9 @@ impl Drop for Watching {
     }
 }
 
-/// The part of the span above this key; `None` if there is none.
-fn rest(span: &Span, after: Option<Bytes>) -> Option<Span> {
-    let Some(after) = after else {
-        return Some(span.clone());
-    };
-    // No byte can be appended to a key of maximum length, so continue at the first key that doesn't
-    // have this key as a prefix.
-    let start = if after.len() < limits::key_bytes_max(&after) {
-        [after.as_ref(), &[0]].concat().into()
-    } else {
-        Span::end_of_prefix(&after)?
-    };
-    let end = match span {
-        Span::Key(_) => return None,
-        Span::Between { end, .. } => Some(end.clone()),
-        Span::Prefix(prefix) => Span::end_of_prefix(prefix),
-        Span::From(_) => None,
-    };
-    match end {
-        Some(end) => (start < end).then_some(Span::Between { start, end }),
-        None => Some(Span::From(start)),
-    }
+/// A bug planted to test the simulation: sends each buffered change twice.
+#[cfg(madsim)]
+fn doubled_by_mistake(changes: Vec<Arc<Change>>) -> Vec<Arc<Change>> {
+    let copies = if ringfence_probes::plant!(ChangeSentTwice) { 2 } else { 1 };
+    changes.into_iter().flat_map(|change| std::iter::repeat_n(change, copies)).collect()
 }

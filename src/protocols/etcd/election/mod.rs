@@ -9,7 +9,7 @@ use ringfence_core::{
     Compare, Delete, KeyVersion, Op, Put, PutClaim, Relation, Revision, SessionId, Span, Target, Txn,
     query::{Range, Select},
 };
-use ringfence_service::Service;
+use ringfence_service::{Service, watch::Outbox};
 use tonic::{Request, Response, Status};
 
 mod observe;
@@ -18,7 +18,7 @@ use self::observe::{Observer, leader};
 use crate::{
     Frontend,
     errors::Reply,
-    frontend::{header, key_value, signed, until},
+    frontend::{counted, header, key_value, signed, until},
     proto::v3electionpb::{self as pb, election_server},
     queue::{claim, status},
 };
@@ -73,7 +73,9 @@ impl election_server::Election for Frontend {
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Reply<Self::ObserveStream> {
         let service = self.service(&request)?;
         let ends = self.ends(&request);
-        Ok(Response::new(until(Observer::new(service, request.into_inner().name).into_stream(), ends)))
+        let outbox = Outbox::new(&service);
+        let observer = Observer::new(service, request.into_inner().name, outbox.clone());
+        Ok(counted(until(observer.into_stream(), ends), outbox))
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Reply<pb::ResignResponse> {

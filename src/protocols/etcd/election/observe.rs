@@ -14,7 +14,7 @@ use ringfence_core::{
 use ringfence_service::{
     Freshness, Header, Service,
     streams::WatchStream,
-    watch::{Begin, Filter, Step},
+    watch::{Begin, Filter, Outbox, Step},
 };
 use tonic::Status;
 
@@ -44,6 +44,7 @@ pub async fn leader(service: &Service, name: &[u8]) -> Result<(Option<KeyVersion
 pub struct Observer {
     service: Service,
     name: Bytes,
+    outbox: Outbox,
     /// The observed leaders that are still to be sent to the client, each with its revision.
     unsent: VecDeque<(KeyVersion, Revision)>,
     /// The watch on the leader's key, or on all candidates' keys while there is no leader.
@@ -52,8 +53,8 @@ pub struct Observer {
 
 impl Observer {
     /// Creates an observer of the election `name`.
-    pub fn new(service: Service, name: Bytes) -> Self {
-        Self { service, name, unsent: VecDeque::new(), watched: None }
+    pub fn new(service: Service, name: Bytes, outbox: Outbox) -> Self {
+        Self { service, name, outbox, unsent: VecDeque::new(), watched: None }
     }
 
     /// Returns the stream of observations, which ends at the first error.
@@ -85,7 +86,8 @@ impl Observer {
 
     async fn watch(&mut self, span: Span, from: Revision) -> Result<(), Status> {
         let filter = Filter { span, no_put: false, no_delete: false, prev_kv: false };
-        self.watched = Some(WatchStream::open(&self.service, filter, Begin::At(from)).await.map_err(status)?);
+        let watch = WatchStream::open_into(self.outbox.clone(), &self.service, filter, Begin::At(from)).await;
+        self.watched = Some(watch.map_err(status)?);
         Ok(())
     }
 

@@ -44,11 +44,17 @@ impl Decoder for Codec {
     type Error = Status;
 
     fn decode(&mut self, wire: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
-        let bytes = wire.copy_to_bytes(wire.remaining());
-        let message =
-            offload_if_large(bytes.len() >= LARGE_BYTES, || DynamicMessage::decode(self.answer.clone(), bytes));
-        message.map(Some).map_err(|error| Status::internal(error.to_string()))
+        decode(self.answer.clone(), wire.copy_to_bytes(wire.remaining())).map(Some)
     }
+}
+
+/// Decodes one of this server's answers.
+///
+/// # Errors
+/// `INTERNAL`, if the bytes aren't such a message.
+pub fn decode(kind: MessageDescriptor, bytes: bytes::Bytes) -> Result<DynamicMessage, Status> {
+    let message = offload_if_large(bytes.len() >= LARGE_BYTES, || DynamicMessage::decode(kind, bytes));
+    message.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Parses a JSON message. Accepts both proto and camelCase field names, and ignores unknown fields.

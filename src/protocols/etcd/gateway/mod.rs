@@ -11,7 +11,7 @@ mod schema;
 mod state;
 
 use axum::{
-    Router,
+    Extension, Router,
     body::{Body, BodyDataStream},
     extract::{Request, State},
     http::{
@@ -23,12 +23,12 @@ use axum::{
     routing::{any, get, post},
 };
 use bytes::{Buf, Bytes, BytesMut};
-use futures::{Stream, StreamExt, stream};
+use futures::{StreamExt, stream};
 use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
-use ringfence_listen::limits::MESSAGE_BYTES_MAX;
-use ringfence_service::reader::AnswerPermit;
+use ringfence_listen::{limits::MESSAGE_BYTES_MAX, messages::Messages};
+use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use serde_json::json;
-use tonic::{Code, Status, client::Grpc, metadata::MetadataMap, service::Routes};
+use tonic::{Code, Status, Streaming, client::Grpc, metadata::MetadataMap, service::Routes};
 
 pub(crate) use self::schema::descriptors;
 use self::{
@@ -94,27 +94,20 @@ async fn call(gateway: Gateway, method: &MethodDescriptor, request: Request) -> 
         // Unreadable input ends the stream of requests.
         let rest = stream::unfold(input, |mut input| async { Some((input.next().await?.ok()?, input)) });
         let requests = tonic::Request::from_parts(metadata, head.extensions, stream::iter([first]).chain(rest));
-        let (_, answers, _) = calls.streaming(requests, path, codec).await?.into_parts();
-        return Ok(lines(answers));
+        return Ok(lines(calls.streaming(requests, path, codec).await?, method.output()));
     }
     let body = axum::body::to_bytes(body, REQUEST_BYTES_MAX).await.map_err(|_| crate::errors::TOO_LARGE)?;
     let message = from_json(method.input(), if body.trim_ascii().is_empty() { b"{}" } else { &body })?;
     let request = tonic::Request::from_parts(metadata, head.extensions, message);
     if method.is_server_streaming() {
-        let (_, answers, _) = calls.server_streaming(request, path, codec).await?.into_parts();
-        return Ok(lines(answers));
+        return Ok(lines(calls.server_streaming(request, path, codec).await?, method.output()));
     }
     let (_, answer, extensions) = calls.unary(request, path, codec).await?.into_parts();
     // A large answer counts against the memory budget until the client has received it.
     let held = extensions.get::<AnswerPermit>().cloned();
     let text = offload_if_large(held.is_some(), move || to_json(&answer))?;
-    let length = text.len();
-    let body = stream::once(async move {
-        let _held = held;
-        Ok::<_, std::convert::Infallible>(Bytes::from(text))
-    });
-    let head = [(CONTENT_TYPE, "application/json".to_owned()), (CONTENT_LENGTH, length.to_string())];
-    Ok((head, Body::from_stream(body)).into_response())
+    let head = [(CONTENT_TYPE, "application/json".to_owned()), (CONTENT_LENGTH, text.len().to_string())];
+    Ok((head, held.map(Extension), text).into_response())
 }
 
 /// Extracts gRPC metadata from the HTTP headers: `authorization`, and the headers with the
@@ -132,7 +125,12 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 }
 
 /// Streams responses as JSON, one per line. If an error occurs, it is sent as the last line.
-fn lines(answers: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static) -> Response {
+fn lines(response: tonic::Response<Streaming<DynamicMessage>>, kind: MessageDescriptor) -> Response {
+    let (_, answers, mut extensions) = response.into_parts();
+    let answers = match Messages::take(&mut extensions) {
+        Some(messages) => messages.one_by_one().map(move |bytes| codec::decode(kind.clone(), bytes?)).boxed(),
+        None => answers.boxed(),
+    };
     let line = |answer: Result<DynamicMessage, Status>| {
         let line = match answer.and_then(|message| to_json(&message)) {
             Ok(message) => [&b"{\"result\":"[..], &message, b"}\n"].concat(),
@@ -140,7 +138,8 @@ fn lines(answers: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 's
         };
         Ok::<_, std::convert::Infallible>(Bytes::from(line))
     };
-    ([(CONTENT_TYPE, "application/json")], Body::from_stream(answers.map(line))).into_response()
+    let outbox = extensions.remove::<Outbox>().map(Extension);
+    ([(CONTENT_TYPE, "application/json")], outbox, Body::from_stream(answers.map(line))).into_response()
 }
 
 fn error(status: &Status) -> serde_json::Value {

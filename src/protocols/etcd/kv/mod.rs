@@ -15,11 +15,10 @@ use ringfence_core::{
     query::{Range, ReadTxn, Sort, WholeRange},
 };
 use ringfence_replica::blocking;
-#[cfg(not(madsim))]
-use ringfence_service::reader::AnswerPermit;
 use ringfence_service::{
     Freshness, Service,
     large::Counted,
+    reader::AnswerPermit,
     writes::{Deleted, Written},
 };
 use tonic::{Request, Response, Status};
@@ -54,11 +53,16 @@ async fn read(service: &Service, range: Range, freshness: Freshness) -> Reply<pb
     let is_long = answer.keys.len() > KEYS_MANY;
     let response = move || responses::range(answer, header(head));
     let response = if is_long { blocking(response).await.map_err(|_| errors::STOPPED)? } else { response() };
-    let mut response = Response::new(response);
+    Ok(holding(response, held))
+}
+
+/// Builds a response that keeps its share of the memory budget until it is sent.
+fn holding<T>(message: T, held: Option<AnswerPermit>) -> Response<T> {
+    let mut response = Response::new(message);
     if let Some(held) = held {
         response.extensions_mut().insert(held);
     }
-    Ok(response)
+    response
 }
 
 /// Serves `Range` like the gRPC trait's method, but encodes a large response without blocking other
@@ -121,14 +125,13 @@ impl kv_server::Kv for Frontend {
         let request = request.into_inner();
         let freshness = freshness(requests::is_serializable(&request));
         let txn = requests::txn(request)?;
-        let (reply, head) = if requests::only_reads(&txn) {
-            service.read(&Reads(ReadTxn(txn)), freshness).await.map_err(status)?
+        let Counted { answer, header: head, held } = if requests::only_reads(&txn) {
+            service.read_in_turn(Reads(ReadTxn(txn)), freshness).await.map_err(status)?
         } else {
-            let reply = service.write(txn, id).await.map_err(status)?;
-            let head = service.header_at(reply.revision);
-            (reply, head)
+            let answer = service.write(txn, id).await.map_err(status)?;
+            Counted { header: service.header_at(answer.revision), answer, held: None }
         };
-        Ok(Response::new(responses::txn(reply, header(head))))
+        Ok(holding(responses::txn(answer, header(head)), held))
     }
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {

@@ -4,13 +4,19 @@ use ringfence_core::{
     Op, OpReply, Refusal, State, Txn, TxnReply,
     query::{Query, ReadTxn, Sort},
 };
-use ringfence_service::authorization::{Guarded, Need};
+use ringfence_replica::Replica;
+use ringfence_service::{
+    authorization::{Guarded, Need},
+    large::Large,
+    reader::Size,
+};
 
 /// A [`ReadTxn`] whose sorted ranges always break ties in ascending key order.
 ///
 /// Up to feature level 2, when a transaction in the state machine sorts a range in descending
 /// order, keys that tie come out in descending key order. The state machine can't be changed to fix
 /// that, because replies to existing log entries must stay the same.
+#[derive(Clone)]
 pub struct Reads(pub ReadTxn);
 
 impl Query for Reads {
@@ -26,6 +32,16 @@ impl Query for Reads {
 impl Guarded for Reads {
     fn needs(&self) -> Vec<Need> {
         self.0.needs()
+    }
+}
+
+impl Large for Reads {
+    fn is_long(&self, replica: &Replica) -> Result<bool, Refusal> {
+        self.0.is_long(replica)
+    }
+
+    fn size(reply: &TxnReply) -> Size {
+        ReadTxn::size(reply)
     }
 }
 

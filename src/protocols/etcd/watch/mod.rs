@@ -12,14 +12,14 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use ringfence_service::Leaving;
-use tonic::{Code, Request, Response, Status, Streaming};
+use ringfence_service::{Leaving, watch::Outbox};
+use tonic::{Code, Request, Status, Streaming};
 
 use self::watches::Watches;
 use crate::{
     Frontend,
     errors::{NO_LEADER, Reply, own},
-    frontend::{needs_leader, until},
+    frontend::{counted, needs_leader, until},
     proto::etcdserverpb::{self as pb, watch_server},
 };
 
@@ -43,10 +43,10 @@ impl watch_server::Watch for Frontend {
             }
         };
         // The stream is polled only when the client can accept a message, and the message is built
-        // only then. So a client that doesn't read costs only the connection's window and each
-        // watch's buffer.
-        let watches = Watches::new(service, request.into_inner().boxed());
+        // only then. So a client that doesn't read costs only one message and each watch's buffer.
+        let outbox = Outbox::new(&service);
+        let watches = Watches::new(service, request.into_inner().boxed(), outbox.clone());
         let responses = stream::unfold(watches, |mut watches| async { Some((watches.next().await?, watches)) });
-        Ok(Response::new(until(responses.boxed(), ends)))
+        Ok(counted(until(responses.boxed(), ends), outbox))
     }
 }

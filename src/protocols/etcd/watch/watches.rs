@@ -7,7 +7,7 @@ use ringfence_core::{Revision, limits::KEY_BYTES_MAX};
 use ringfence_service::{
     Freshness, Service,
     streams::{Open, Turns, Update},
-    watch::{Begin, Delivery, End, Filter, Portion},
+    watch::{Begin, Delivery, End, Filter, Outbox, Portion},
 };
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::{Code, Status};
@@ -100,8 +100,8 @@ pub struct Watches {
 
 impl Watches {
     /// Starts without watches, for a client that sends these requests.
-    pub fn new(service: Service, requests: Requests) -> Self {
-        let (open, progress_at) = (Turns::new(service.clone()), Instant::now() + PROGRESS_EVERY);
+    pub fn new(service: Service, requests: Requests, outbox: Outbox) -> Self {
+        let (open, progress_at) = (Turns::new(service.clone(), outbox), Instant::now() + PROGRESS_EVERY);
         let (due, rules_changed) = (Vec::new(), false);
         Self { service, requests: Some(requests), open, next_id: 0, all_asked: false, due, progress_at, rules_changed }
     }

@@ -1,6 +1,7 @@
-//! Sends large responses in pieces, so that the connection buffers no more than the client is ready
-//! to receive. Aborts a response that isn't read for a while, so that stalled clients can't use up
-//! the [memory budget](ringfence_service::reader::LongReads).
+//! Sends large responses and watch streams in pieces, so that the connection buffers no more than
+//! the client is ready to receive. Aborts a response that isn't read, so that stalled clients can't
+//! use up the memory budgets for [reads](ringfence_service::reader::LongReads) and for
+//! [watches](Outbox).
 
 use std::{
     pin::Pin,
@@ -10,67 +11,92 @@ use std::{
 };
 
 use bytes::Bytes;
+use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
-use ringfence_listen::http::Answer;
-use ringfence_service::reader::AnswerPermit;
+use ringfence_listen::{http::Answer, messages::Messages};
+use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Status, body::Body};
 
 /// The size of the pieces in which a response is passed to the connection.
-const PIECE_BYTES: usize = 64 << 10;
+const PIECE_BYTES: usize = 32 << 10;
 /// How long a client may read nothing of a large response before the response is aborted.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Arranges for a response to be sent in pieces if it counts against the memory budget. Returns
+/// Arranges for a response to be sent in pieces if it counts against a memory budget. Returns
 /// other responses unchanged.
 pub fn deliver(answer: Answer) -> Answer {
-    let mut response = match answer {
+    Answer::Response(deliver_response(match answer {
         Answer::Unary(Ok(message)) if message.extensions.get::<AnswerPermit>().is_some() => message.into(),
         Answer::Response(response) => response,
         small => return small,
+    }))
+}
+
+/// Like [`deliver`], for a response of any protocol.
+pub fn deliver_response(response: Response<Body>) -> Response<Body> {
+    let (mut head, body) = response.into_parts();
+    let body = Messages::take(&mut head.extensions).map_or(body, Messages::into_body);
+    let body = match (head.extensions.remove::<AnswerPermit>(), head.extensions.remove::<Outbox>()) {
+        (Some(held), _) => Body::new(Delivery::of_answer(body, held)),
+        (None, Some(outbox)) => Body::new(Delivery::of_watches(body, outbox)),
+        (None, None) => body,
     };
-    Answer::Response(match response.extensions_mut().remove::<AnswerPermit>() {
-        Some(held) => response.map(|body| Body::new(Delivery::new(body, held))),
-        None => response,
-    })
+    Response::from_parts(head, body)
 }
 
 /// The part of a response that hasn't been sent yet.
 struct Outgoing {
-    /// The remaining body, which is sent after `rest`.
-    body: Body,
+    /// The remaining body, which is sent after `rest`. `None` once the response is aborted.
+    body: Option<Body>,
     rest: Bytes,
     /// The number of pieces that the connection has taken.
     taken: u64,
-    held: Option<AnswerPermit>,
+    _held: Option<AnswerPermit>,
 }
 
 impl Outgoing {
+    fn shared(body: Body, held: Option<AnswerPermit>) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self { body: Some(body), rest: Bytes::new(), taken: 0, _held: held }))
+    }
+
+    /// Frees the response's memory at once. The connection fails the response when it next asks for
+    /// a piece.
+    fn abort(&mut self) {
+        *self = Self { body: None, rest: Bytes::new(), taken: self.taken, _held: None };
+    }
+
     /// Returns the number of pieces sent so far. If that number still equals `seen`, the client has
-    /// stalled, so this drops the response and returns `None`.
+    /// stalled, so this aborts the response and returns `None`.
     fn check_progress(&mut self, seen: u64) -> Option<u64> {
         if self.taken > seen {
             return Some(self.taken);
         }
-        self.body = Body::empty();
-        self.rest = Bytes::new();
-        self.held = None;
+        self.abort();
         None
+    }
+
+    /// A piece is a copy, because a slice in the connection's queue would keep all of `rest`.
+    fn piece(&mut self) -> Bytes {
+        let piece = Bytes::copy_from_slice(&self.rest[..self.rest.len().min(PIECE_BYTES)]);
+        self.rest = self.rest.slice(piece.len()..);
+        piece
     }
 }
 
-/// The body of a large answer.
+/// The body of a large answer, or of a watch stream.
 struct Delivery {
     outgoing: Arc<Mutex<Outgoing>>,
-    /// The task that checks whether the client is still reading. Dropping the `JoinSet` aborts the
-    /// task.
-    _watcher: JoinSet<()>,
+    outbox: Option<Outbox>,
+    /// For an answer: the task that checks whether the client is still reading. Dropping the
+    /// `JoinSet` aborts the task.
+    _watcher: Option<JoinSet<()>>,
 }
 
 impl Delivery {
-    fn new(body: Body, held: AnswerPermit) -> Self {
-        let outgoing = Arc::new(Mutex::new(Outgoing { body, rest: Bytes::new(), taken: 0, held: Some(held) }));
+    fn of_answer(body: Body, held: AnswerPermit) -> Self {
+        let outgoing = Outgoing::shared(body, Some(held));
         let watched = outgoing.clone();
         let mut watcher = JoinSet::new();
         watcher.spawn(async move {
@@ -83,7 +109,19 @@ impl Delivery {
                 }
             }
         });
-        Self { outgoing, _watcher: watcher }
+        Self { outgoing, outbox: None, _watcher: Some(watcher) }
+    }
+
+    fn of_watches(body: Body, outbox: Outbox) -> Self {
+        let outgoing = Outgoing::shared(body, None);
+        // The body owns the outbox, so a strong reference would keep both for ever.
+        let stalled = Arc::downgrade(&outgoing);
+        outbox.on_stall(move || {
+            if let Some(outgoing) = stalled.upgrade() {
+                outgoing.lock().abort();
+            }
+        });
+        Self { outgoing, outbox: Some(outbox), _watcher: None }
     }
 }
 
@@ -93,23 +131,20 @@ impl HttpBody for Delivery {
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let mut outgoing = self.outgoing.lock();
-        if outgoing.held.is_none() {
-            return Poll::Ready(Some(Err(Status::aborted("the response was read too slowly, so it was aborted"))));
-        }
         outgoing.taken += 1;
-        loop {
-            if !outgoing.rest.is_empty() {
-                let piece = outgoing.rest.len().min(PIECE_BYTES);
-                return Poll::Ready(Some(Ok(Frame::data(outgoing.rest.split_to(piece)))));
-            }
-            match ready!(Pin::new(&mut outgoing.body).poll_frame(context)) {
-                Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => outgoing.rest = data,
-                    Err(frame) => return Poll::Ready(Some(Ok(frame))),
-                },
-                end => return Poll::Ready(end),
+        self.outbox.iter().for_each(Outbox::moved);
+        while outgoing.rest.is_empty() {
+            let Some(body) = &mut outgoing.body else {
+                return Poll::Ready(Some(Err(Status::aborted("the response was read too slowly, so it was aborted"))));
+            };
+            match ready!(Pin::new(body).poll_frame(context)) {
+                Some(Ok(frame)) if frame.data_ref().is_some_and(|data| data.len() > PIECE_BYTES) => {
+                    outgoing.rest = frame.into_data().unwrap_or_default();
+                }
+                small_or_last => return Poll::Ready(small_or_last),
             }
         }
+        Poll::Ready(Some(Ok(Frame::data(outgoing.piece()))))
     }
 }
 
@@ -135,7 +170,7 @@ mod tests {
 
     fn delivery(held: AnswerPermit) -> Delivery {
         let whole = (0..BYTES).map(|byte| byte as u8).collect::<Vec<u8>>();
-        Delivery::new(Body::new(Whole(Some(whole.into()))), held)
+        Delivery::of_answer(Body::new(Whole(Some(whole.into()))), held)
     }
 
     async fn next(delivery: &mut Delivery) -> Option<Result<Bytes, Status>> {

@@ -30,7 +30,7 @@ pub use calls::{LASTING, calls};
 #[cfg(not(madsim))]
 pub use deadline::time as timeout_of;
 #[cfg(not(madsim))]
-pub use delivery::deliver;
+pub use delivery::{deliver, deliver_response};
 #[cfg(madsim)]
 pub use ringfence_listen::attended::noted;
 #[cfg(madsim)]

@@ -1,33 +1,39 @@
 //! `ringfence.v1.Watch`.
 //!
 //! A stream builds its next message only when the connection has room for it. So a client that
-//! doesn't read costs only the connection's window and each watch's buffer. The server doesn't
-//! handle that client's requests until the client reads again. The watches of a stream take turns
-//! in sending.
+//! doesn't read costs only one message, which its [`Outbox`] counts, and each watch's buffer. The
+//! server doesn't handle that client's requests until the client reads again. The watches of a
+//! stream take turns in sending.
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
 mod wording;
 
-use std::{collections::VecDeque, ops::ControlFlow, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    ops::ControlFlow,
+    time::Duration,
+};
 
 use futures::{
     StreamExt,
+    channel::oneshot,
     future::BoxFuture,
     stream::{self, BoxStream},
 };
 use ringfence_core::limits::KEY_BYTES_MAX;
-use ringfence_listen::limits::MESSAGE_BYTES_MAX;
+use ringfence_listen::{limits::MESSAGE_BYTES_MAX, messages};
 use ringfence_proto::v1::{
     self, watch_canceled::Reason, watch_request, watch_response::Response as Answer, watch_server,
 };
 use ringfence_service::{
     Freshness, Leaving, Service, ServiceError,
     streams::{Turns, Update},
-    watch::{Begin, Delivery, End, Filter, Portion},
+    watch::{Begin, Delivery, End, Filter, Outbox, Portion},
 };
 use tokio::time::{Instant, sleep_until, timeout};
-use tonic::{Request, Response, Status, Streaming};
+use tokio_util::io::InspectWriter;
+use tonic::{Request, Status, Streaming};
 
 use self::wording::{GrpcWording, WHOLE};
 use crate::{
@@ -37,8 +43,7 @@ use crate::{
     frontend::Frontend,
 };
 
-/// Maximum number of watches on one stream. Each may buffer a mebibyte, so one client costs at most
-/// a gigabyte.
+/// Maximum number of watches on one stream.
 pub const WATCHES_MAX: usize = 1000;
 
 const PROGRESS_MS: u64 = 10_000;
@@ -56,15 +61,18 @@ impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Responses> {
-        Ok(Response::new(self.respond(request.into_inner().boxed(), WHOLE)))
+        let outbox = Outbox::new(&self.service);
+        let mut response = messages::respond(self.respond(request.into_inner().boxed(), WHOLE, outbox.clone()));
+        response.extensions_mut().insert(outbox);
+        Ok(response)
     }
 }
 
 impl Frontend {
     /// Returns the responses to a client's requests. `delivery` applies to watches that don't ask
     /// for fragments.
-    fn respond(&self, requests: Requests, delivery: Delivery) -> Responses {
-        let responses = ResponseStream::new(Session::new(self.service.clone(), requests, delivery));
+    fn respond(&self, requests: Requests, delivery: Delivery, outbox: Outbox) -> Responses {
+        let responses = ResponseStream::new(Session::new(self.service.clone(), requests, delivery, outbox));
         let responses = stream::unfold(responses, |mut responses| async { Some((responses.next().await?, responses)) });
         #[cfg(madsim)]
         let responses = with_gaps(responses.boxed());
@@ -80,16 +88,25 @@ impl Frontend {
             // link.
             silence_max: None,
         };
+        let (outbox, (on_stall, stalled)) = (Outbox::new(&self.service), oneshot::channel::<()>());
+        outbox.on_stall(move || drop(on_stall));
+        let written = outbox.clone();
+        let wire = InspectWriter::new(wire, move |_| written.moved());
         let served = ringfence_link::answer(wire, rules, |requests| {
             #[cfg(madsim)]
             let requests = crate::transport::noted("/ringfence.v1.Watch/Watch", requests);
             // Send each revision in one message. A client on a link accepts much larger messages
             // than a gRPC client, and may be too old to ask for fragments.
-            let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX));
+            let answers = self.respond(requests.boxed(), Delivery::Whole(usize::MAX), outbox.clone());
             // On a link, an error just ends the stream.
             answers.scan((), |(), said| std::future::ready(said.ok()))
         });
-        if let Err(error) = served.await {
+        let ended = tokio::select! {
+            biased;
+            _ = stalled => Err(Status::aborted("the client has stopped reading")),
+            ended = served => ended,
+        };
+        if let Err(error) = ended {
             tracing::debug!(%error, "a link for watches broke off");
         }
     }
@@ -159,6 +176,9 @@ struct Progress {
     interval: Duration,
     /// When the next progress message is due, unless another message is sent first.
     due: Instant,
+    /// The time of the watch's entry in [`Session::timers`]. Other messages don't move the entry,
+    /// so it may be earlier than `due`.
+    timer: Instant,
 }
 
 impl Progress {
@@ -173,6 +193,8 @@ struct Session {
     /// `None` once the client has closed its side.
     requests: Option<Requests>,
     open: Turns<GrpcWording, Progress>,
+    /// The next time to look at each watch's progress timer, with the watch's id.
+    timers: BTreeSet<(Instant, u64)>,
     /// The ids of watches whose progress request hasn't been answered yet.
     owed: Vec<u64>,
     /// How large revisions are delivered to watches that don't ask for fragments.
@@ -180,9 +202,9 @@ struct Session {
 }
 
 impl Session {
-    fn new(service: Service, requests: Requests, delivery: Delivery) -> Self {
-        let open = Turns::new(service.clone());
-        Self { service, requests: Some(requests), open, owed: Vec::new(), delivery }
+    fn new(service: Service, requests: Requests, delivery: Delivery, outbox: Outbox) -> Self {
+        let open = Turns::new(service.clone(), outbox);
+        Self { service, requests: Some(requests), open, timers: BTreeSet::new(), owed: Vec::new(), delivery }
     }
 
     /// Waits for the next request, event or timer, and returns the message to send, if any.
@@ -196,7 +218,7 @@ impl Session {
         if self.requests.is_none() && self.open.is_empty() {
             return ControlFlow::Break(None);
         }
-        let due = self.open.iter().map(|(_, open)| open.own.due).min();
+        let due = self.timers.first().map(|(time, _)| *time);
         let request = async {
             match &mut self.requests {
                 Some(requests) => requests.next().await,
@@ -231,6 +253,7 @@ impl Session {
             }
             Some(watch_request::Request::Cancel(v1::WatchCancel { watch_id })) => {
                 let open = self.open.end(watch_id)?;
+                self.timers.remove(&(open.own.timer, watch_id));
                 let canceled = canceled(Reason::Requested, "", open.next_revision());
                 Some(self.answer(watch_id, Answer::Canceled(canceled)))
             }
@@ -256,13 +279,15 @@ impl Session {
             fresh.map_err(|status| canceled(Reason::Unavailable, status.message(), create.start_revision))?;
         }
         let delivery = if create.fragment { Delivery::InParts } else { self.delivery };
-        let progress = Progress { interval, due: Instant::now() + interval };
+        let due = Instant::now() + interval;
+        let progress = Progress { interval, due, timer: due };
         let opened = self.open.begin(create.watch_id, filter, begin, delivery, progress).await;
         let opened = opened.map_err(|error| match error {
             ServiceError::Forbidden { .. } => canceled(Reason::Invalid, &error.to_string(), 0),
             error => canceled(Reason::Unavailable, errors::status(error).message(), create.start_revision),
         })?;
         let start_revision = opened.next_revision();
+        self.timers.insert((due, create.watch_id));
         // A bug planted to test the simulation: reports the current revision to a watch that hasn't
         // received its history yet.
         #[cfg(madsim)]
@@ -314,7 +339,10 @@ impl Session {
                 Answer::Snapshot(v1::WatchSnapshot { revision, kvs, complete })
             }
             Update::Events(Portion { events, more }) => Answer::Events(v1::WatchEvents { events, more }),
-            Update::Over(end, open) => return Some(self.answer(id, Answer::Canceled(over(end, open.next_revision())))),
+            Update::Over(end, open) => {
+                self.timers.remove(&(open.own.timer, id));
+                return Some(self.answer(id, Answer::Canceled(over(end, open.next_revision()))));
+            }
         };
         self.open.get_mut(id)?.own.restart();
         Some(self.answer(id, answer))
@@ -331,11 +359,15 @@ impl Session {
         None
     }
 
-    /// Returns the progress message of a watch whose timer has expired.
+    /// Handles the earliest timer. Returns its watch's progress message, if that is due.
     fn due_progress(&mut self) -> Option<v1::WatchResponse> {
-        let now = Instant::now();
-        let id = self.open.iter().find(|(_, open)| open.own.due <= now).map(|(id, _)| id)?;
-        self.progress(id)
+        let (_, id) = self.timers.pop_first()?;
+        let is_due = self.open.get_mut(id)?.own.due <= Instant::now();
+        let answer = if is_due { self.progress(id) } else { None };
+        let own = &mut self.open.get_mut(id)?.own;
+        own.timer = own.due;
+        self.timers.insert((own.timer, id));
+        answer
     }
 
     fn progress(&mut self, id: u64) -> Option<v1::WatchResponse> {
@@ -357,7 +389,7 @@ impl Session {
             Ok(self.answer(id, Answer::Canceled(canceled)))
         });
         let words = words.chain([Err(errors::stopping())]).collect();
-        self.open = Turns::new(self.service.clone());
+        self.open.clear();
         words
     }
 }

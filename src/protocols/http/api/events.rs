@@ -25,7 +25,7 @@ use ringfence_core::{Change, EventKind, Refusal, Span, query::Stats};
 use ringfence_service::{
     Freshness,
     streams::WatchStream,
-    watch::{Begin, Filter, Step},
+    watch::{Begin, Filter, Outbox, Step},
 };
 use serde::Serialize;
 use tokio::time::Instant;
@@ -98,7 +98,8 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
         ask.service.fresh(Freshness::Linearizable).await?;
     }
     let filter = Filter { span, no_put: false, no_delete: false, prev_kv: ask.params.flag(&PREV) };
-    let watch = WatchStream::open(&ask.service, filter, begin).await?;
+    let outbox = Outbox::new(&ask.service);
+    let watch = WatchStream::open_into(outbox.clone(), &ask.service, filter, begin).await?;
     let first = match begin {
         Begin::Next => (watch.watching.next_revision() - 1).to_string(),
         Begin::At(revision) if sent > 0 => format!("{revision}.{sent}"),
@@ -108,7 +109,10 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
     };
     let feed = Feed { watch, snapshot: 0, sent };
     let messages = stream::unfold(feed, |mut feed| async { Some((feed.next().await?, feed)) });
-    Ok(respond(stream::iter([beginning_with(&first)]).chain(messages.take_until(ask.service.leaving()))))
+    let mut response =
+        respond(stream::iter([beginning_with(&first)]).chain(messages.take_until(ask.service.leaving())));
+    response.extensions_mut().insert(outbox);
+    Ok(response)
 }
 
 /// Formats an event id without a message. It omits the space after `id:`, because clients that

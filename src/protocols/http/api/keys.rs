@@ -8,9 +8,12 @@ use bytes::Bytes;
 use ringfence_core::{
     Compare, Delete, KeyVersion, Put, Refusal, Relation, Span, Target,
     limits::{HISTORY_VERSIONS_MAX, RANGE_BYTES_MAX, key_bytes_max},
-    query::{KeyHistory, Page, Range, Select},
+    query::{KeyHistory, Page, Range, Select, Stats},
 };
-use ringfence_service::writes::{self, If};
+use ringfence_service::{
+    large::Counted,
+    writes::{self, If},
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -180,8 +183,8 @@ async fn get(ask: Ask) -> Answer {
 
 async fn history(ask: Ask) -> Answer {
     let limit = ask.limit().min(HISTORY_VERSIONS_MAX);
-    let query = KeyHistory { key: ask.name.clone(), limit };
-    let (answer, header) = ask.service.read(&query, ask.freshness()).await?;
+    let query = (KeyHistory { key: ask.name.clone(), limit }, Stats);
+    let Counted { answer: (answer, _), header, .. } = ask.service.read_in_turn(query, ask.freshness()).await?;
     let version = |version: &KeyVersion| Version { key: version.into(), deleted: version.deleted };
     let versions = answer.versions.iter().map(version).collect();
     ask.found(&Found::Versions(Versions { versions, more: answer.more, revision: header.revision }))

@@ -15,6 +15,7 @@ use imbl::{OrdMap, Vector};
 
 use super::packed::PackedVersion;
 use crate::command::Revision;
+use crate::span::Interval;
 use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
 pub(crate) use past_version::PastVersion;
 use past_version::SpillLocation;
@@ -120,6 +121,11 @@ impl History {
     /// Returns each key's list of past versions, in key order.
     pub fn keys(&self) -> impl Iterator<Item = &Versions> + Send + '_ {
         self.by_key.values().map(|versions| &**versions)
+    }
+
+    /// Like [`History::keys`], for the keys of an interval that isn't empty.
+    pub fn keys_in(&self, interval: &Interval) -> impl Iterator<Item = &Versions> + use<'_> {
+        self.by_key.range::<_, [u8]>(interval.bounds()).map(|(_, versions)| &**versions)
     }
 
     /// Returns the first key that is greater than or equal to `from`.

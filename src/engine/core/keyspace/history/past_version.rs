@@ -62,6 +62,10 @@ impl PastVersion {
         self.0.is_deleted()
     }
 
+    pub fn is_spilled(&self) -> bool {
+        self.location().is_some()
+    }
+
     /// Bytes of key and value, whether in memory or spilled.
     pub fn size(&self) -> usize {
         self.location().map_or_else(|| self.0.size(), |location| location.size as usize)

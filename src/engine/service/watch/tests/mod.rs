@@ -10,6 +10,9 @@ use ringfence_replica::Replica;
 
 use super::*;
 
+#[cfg(not(madsim))]
+mod load;
+
 struct FakeCluster {
     replica: Arc<Replica>,
     hub: Arc<Hub>,
@@ -226,19 +229,6 @@ fn a_slow_watch_is_switched_to_history_and_loses_nothing() {
     let last = cluster.put("a/last", "x");
     assert!(watching.feed.position().live);
     assert_eq!(Received::drain(&mut watching).events, received(&[(last, "a/last")]));
-}
-
-#[test]
-fn watches_of_a_large_stream_have_smaller_buffers() {
-    let cluster = FakeCluster::new();
-    let mut watching = cluster.watch(prefix("a"), Begin::Next);
-    let others: Vec<_> = (0..10_000).map(|_| cluster.watch(Span::Key(bytes("b")), Begin::Next)).collect();
-    let first = cluster.put("a", vec![7; 200 << 10]);
-    assert!(!watching.feed.position().live, "a gigabyte for all is a tenth of a mebibyte for each");
-    assert_eq!(Received::drain(&mut watching).events, received(&[(first, "a")]));
-    drop(others);
-    cluster.put("a", vec![7; 200 << 10]);
-    assert!(watching.feed.position().live);
 }
 
 #[test]

@@ -1,0 +1,68 @@
+//! Finds the changes of some keys, without reading the changes of all other keys.
+
+use std::iter;
+
+use super::Keyspace;
+use super::history::Unreadable;
+use crate::command::{Revision, Span};
+use crate::outcome::Change;
+use crate::query::RevisionsAnswer;
+use crate::span::Interval;
+
+impl Keyspace {
+    /// See [`crate::query::Revisions`].
+    ///
+    /// Going through the interval's keys is quick if they are few, and going through the revisions
+    /// is quick if those are few. The search does both in step, and ends when either is done.
+    pub fn search(&self, interval: &Interval, from: Revision, visits_max: usize) -> RevisionsAnswer {
+        let all = |revisions| RevisionsAnswer { revisions, upto: self.revision };
+        if interval.is_empty() {
+            return all(Vec::new());
+        }
+        let mut keys = self.visit_keys(interval, from);
+        let (mut by_key, mut by_revision, mut visits) = (Vec::new(), Vec::new(), 0);
+        for written in self.history.revisions_from(from) {
+            for _ in written.versions() {
+                if visits == visits_max {
+                    return RevisionsAnswer { revisions: by_revision, upto: written.revision() - 1 };
+                }
+                visits += 1;
+                let Some(revision) = keys.next() else {
+                    by_key.sort_unstable();
+                    by_key.dedup();
+                    return all(by_key);
+                };
+                by_key.extend(revision);
+            }
+            if written.versions().iter().any(|version| interval.contains(version.key())) {
+                by_revision.push(written.revision());
+            }
+        }
+        all(by_revision)
+    }
+
+    /// Yields the revision of each version of these keys from `from` on, in no order. It yields
+    /// `None` for a visit that finds nothing, so that the caller can count the work.
+    fn visit_keys(&self, interval: &Interval, from: Revision) -> impl Iterator<Item = Option<Revision>> {
+        let live = self.scan(interval).map(move |version| Some(version.mod_revision()).filter(|at| *at >= from));
+        let past = self.history.keys_in(interval).flat_map(move |versions| {
+            let newest_first = versions.iter().rev().map(|version| version.mod_revision());
+            iter::once(None).chain(newest_first.take_while(move |at| *at >= from).map(Some))
+        });
+        live.chain(past)
+    }
+
+    /// Returns the events of one revision for the keys of `span`.
+    pub fn change_of(&self, span: &Span, revision: Revision, before: bool) -> Result<Change, Unreadable> {
+        let events = if let Span::Key(key) = span {
+            let version = self.version_at(key, revision).filter(|version| version.mod_revision() == revision);
+            version.iter().map(|version| self.event(version, before)).collect::<Result<_, _>>()?
+        } else {
+            let written = self.history.revisions_from(revision).next().filter(|found| found.revision() == revision);
+            let versions = written.into_iter().flat_map(|written| written.versions());
+            let own = versions.filter(|version| span.contains(version.key()));
+            own.map(|version| self.event(version, before)).collect::<Result<_, _>>()?
+        };
+        Ok(Change { revision, events })
+    }
+}
