@@ -45,6 +45,8 @@ final class Calls {
       new ScheduledThreadPoolExecutor(
           1, job -> daemon("leases", job), new ThreadPoolExecutor.DiscardPolicy());
 
+  final Turnstile resumes = new Turnstile(timer);
+
   Calls(Router router, TokenFile token, Duration timeout, boolean isTimeoutFirm) {
     this.router = router;
     this.token = token;

@@ -80,8 +80,13 @@ abstract class Follower<Q, A, T> implements Feed<T> {
     if (stream == null || stream.route != route) {
       dropStream();
       Q request = resume(route, request(route));
-      stream = new Stream<>(route, rpc);
-      stream.send(request);
+      var next = new Stream<>(route, rpc);
+      stream = next;
+      if (isStarted) {
+        calls.resumes.add(() -> next.start(request));
+      } else {
+        next.start(request);
+      }
     }
     try {
       A message = stream.read(limit);

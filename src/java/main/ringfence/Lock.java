@@ -24,7 +24,7 @@ public final class Lock implements AutoCloseable {
 
   final Session session;
   final Claim claim;
-  final Route.History history;
+  final Monitor.Bookmark watched;
   final Ending ending = new Ending();
   private final Ringfence client;
   private final Use use;
@@ -37,7 +37,7 @@ public final class Lock implements AutoCloseable {
     this.client = client;
     this.session = session;
     this.claim = claim;
-    this.history = history;
+    watched = new Monitor.Bookmark(history, claim.getToken() + 1);
     this.use = use;
     session.ending.add(() -> ending.end(session.ending.cause()));
     client.monitor(this);

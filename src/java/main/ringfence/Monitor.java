@@ -12,7 +12,9 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import ringfence.v1.LockOuterClass.LockValidateRequest;
 import ringfence.v1.WatchOuterClass.WatchCancel;
+import ringfence.v1.WatchOuterClass.WatchCanceled;
 import ringfence.v1.WatchOuterClass.WatchCreate;
+import ringfence.v1.WatchOuterClass.WatchProgressRequest;
 import ringfence.v1.WatchOuterClass.WatchRequest;
 import ringfence.v1.WatchOuterClass.WatchResponse;
 
@@ -29,6 +31,30 @@ final class Monitor {
   /** A lock that can't be watched, for lack of a right or of quota, is validated this often. */
   private static final Duration POLL_INTERVAL = Duration.ofSeconds(1);
 
+  /** A stream asks for the progress of this many watches per poll, on average. */
+  private static final int REPORTS_PER_POLL = 200;
+
+  /** The revision from which a lock's watch resumes. Only the lock's monitor uses it. */
+  static final class Bookmark {
+    private Route.History history;
+
+    /** The first revision that may have deleted the claim. */
+    private long next;
+
+    /** The current watch began with a snapshot. */
+    private boolean hasSnapshot;
+
+    Bookmark(Route.History history, long next) {
+      this.history = history;
+      this.next = next;
+    }
+
+    private void advance(Route.History in, long revision) {
+      next = history == in ? Math.max(next, revision) : revision;
+      history = in;
+    }
+  }
+
   private final Calls calls;
 
   /** A lock's session id is also the id of its watch. */
@@ -39,6 +65,10 @@ final class Monitor {
   // The state of the current stream.
   private Map<Long, Lock> known;
   private final Set<Long> unwatched = new HashSet<>();
+
+  // The cluster's revision at the last request for progress, and the polls since.
+  private long askedAt;
+  private long polls;
 
   Monitor(Calls calls) {
     this.calls = calls;
@@ -75,7 +105,11 @@ final class Monitor {
   private Void follow(Route route, Limit limit) throws InterruptedException {
     known = Map.of();
     unwatched.clear();
+    askedAt = 0;
+    polls = 0;
+    limit.atMost(Turnstile.spread()).sleep();
     try (var stream = new Stream<>(route, Rpc.WATCH)) {
+      stream.start();
       do {
         for (Limit poll = limit.atMost(POLL_INTERVAL); !poll.isOver(); ) {
           read(stream, limit.atMost(WATCH_DELAY));
@@ -83,12 +117,25 @@ final class Monitor {
           update(stream, limit);
           read(stream, poll.and(added));
         }
+        askForProgress(stream);
         for (long id : unwatched) {
           validate(known.get(id), route, limit);
         }
       } while (!locks.isEmpty() && !limit.isOver());
     }
     return null;
+  }
+
+  /** Keeps the bookmarks recent. Regular reports would also burden an idle cluster. */
+  private void askForProgress(Stream<WatchRequest, WatchResponse> stream) {
+    long now = stream.route.history().revision.get();
+    polls++;
+    if (now > askedAt && polls * REPORTS_PER_POLL >= known.size()) {
+      askedAt = now;
+      polls = 0;
+      stream.send(
+          WatchRequest.newBuilder().setProgress(WatchProgressRequest.getDefaultInstance()).build());
+    }
   }
 
   private void update(Stream<WatchRequest, WatchResponse> stream, Limit limit)
@@ -102,8 +149,8 @@ final class Monitor {
     }
     for (Lock lock : held.values()) {
       if (!known.containsKey(lock.session.id)) {
-        long from = lock.token() + 1;
-        if (lock.history != stream.route.history()) {
+        long from = lock.watched.next;
+        if (lock.watched.history != stream.route.history()) {
           // In this cluster the claim may still wait, or another claim may have its token.
           from = 0;
           validate(lock, stream.route, limit);
@@ -116,6 +163,7 @@ final class Monitor {
 
   /** Watches a lock's key from a revision, or with 0 from a snapshot. */
   private static WatchRequest create(Lock lock, long from) {
+    lock.watched.hasSnapshot = from == 0;
     var create =
         WatchCreate.newBuilder()
             .setWatchId(lock.session.id)
@@ -129,6 +177,7 @@ final class Monitor {
 
   private void read(Stream<WatchRequest, WatchResponse> stream, Limit limit)
       throws InterruptedException {
+    Route.History history = stream.route.history();
     for (var message = stream.read(limit); message != null; message = stream.read(limit)) {
       Lock lock = known.get(message.getWatchId());
       if (lock == null) {
@@ -140,8 +189,17 @@ final class Monitor {
                   .noneMatch(kv -> kv.getCreateRevision() == lock.token());
       if (isMissing || message.getEvents().getEventsCount() > 0) {
         lock.revoke();
+      } else if (message.hasSnapshot()) {
+        lock.watched.advance(history, message.getSnapshot().getRevision() + 1);
+      } else if (message.hasProgress()) {
+        lock.watched.advance(history, message.getProgress().getRevision() + 1);
       } else if (message.hasCanceled()) {
-        switch (message.getCanceled().getReason()) {
+        var reason = message.getCanceled().getReason();
+        // With a snapshot, the member may name the revision after one that it hasn't sent.
+        if (reason == WatchCanceled.Reason.REASON_UNAVAILABLE && !lock.watched.hasSnapshot) {
+          lock.watched.advance(history, message.getCanceled().getNextRevision());
+        }
+        switch (reason) {
           case REASON_COMPACTED, REASON_SLOW -> stream.send(create(lock, 0));
           default -> unwatched.add(message.getWatchId());
         }

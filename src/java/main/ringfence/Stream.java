@@ -6,6 +6,7 @@ import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
 import java.util.ArrayDeque;
 import java.util.Queue;
+import java.util.concurrent.CompletableFuture;
 
 /** A streaming call that one thread reads. An unread stream delays only itself. */
 final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable {
@@ -13,6 +14,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   private final Rpc<Q, A> rpc;
   private final ClientCall<Q, A> call;
   private final Queue<A> messages = new ArrayDeque<>();
+  private final CompletableFuture<Void> answered = new CompletableFuture<>();
   private Ending arrival = new Ending();
   private StatusRuntimeException failure;
 
@@ -25,8 +27,25 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
     this.route = route;
     this.rpc = rpc;
     call = rpc.newCall(route.channel());
-    call.start(this, route.token().headers());
-    call.request(8);
+  }
+
+  /** Starts the call, unless the stream is closed. A reader may wait for it already. */
+  void start() {
+    synchronized (sending) {
+      if (!isClosed) {
+        call.start(this, route.token().headers());
+        call.request(8);
+      }
+    }
+  }
+
+  /** Starts with a request. The future is done at the first answer, or when none can come. */
+  CompletableFuture<Void> start(Q request) {
+    if (!route.ending().isOver()) {
+      start();
+      send(request);
+    }
+    return route.ending().bind(answered);
   }
 
   void send(Q request) {
@@ -67,6 +86,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   @Override
   public synchronized void onMessage(A message) {
     messages.add(message);
+    answered.complete(null);
     arrival.end("a message arrived");
   }
 
@@ -74,6 +94,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
   public synchronized void onClose(Status status, Metadata trailers) {
     failure =
         status.isOk() ? Failure.retry("the stream ended") : status.asRuntimeException(trailers);
+    answered.complete(null);
     arrival.end("the stream ended");
   }
 
@@ -83,5 +104,6 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
       isClosed = true;
       call.cancel("the client stopped reading", null);
     }
+    answered.complete(null);
   }
 }

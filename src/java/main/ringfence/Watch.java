@@ -53,6 +53,7 @@ public final class Watch {
   private final class Changes extends Follower<WatchRequest, WatchResponse, Change> {
     private Route.History history;
     private boolean isCreated;
+    private boolean hasSnapshot;
 
     /** The first revision that hasn't arrived whole, or 0 before the start. */
     private long next = create.getStartRevision();
@@ -78,8 +79,8 @@ public final class Watch {
       history = route.history();
       isCreated = false;
       pending = null;
-      var again =
-          create.toBuilder().setStartRevision(next).setSnapshot(create.getSnapshot() && next == 0);
+      hasSnapshot = create.getSnapshot() && next == 0;
+      var again = create.toBuilder().setStartRevision(next).setSnapshot(hasSnapshot);
       return WatchRequest.newBuilder().setCreate(again).build();
     }
 
@@ -152,6 +153,9 @@ public final class Watch {
       } else if (reason == WatchCanceled.Reason.REASON_COMPACTED
           || reason == WatchCanceled.Reason.REASON_SLOW) {
         startOver("history is compacted up to revision " + end.getCompactedRevision());
+      } else if (reason == WatchCanceled.Reason.REASON_UNAVAILABLE && !hasSnapshot) {
+        // With a snapshot, the member may name the revision after one that it hasn't sent.
+        next = Math.max(next, end.getNextRevision());
       }
       throw Failure.retry(end.getMessage());
     }

@@ -9,6 +9,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Semaphore;
@@ -28,6 +29,7 @@ final class Driver {
       String name,
       String value,
       long ttl,
+      boolean detached,
       Long limit,
       Long after) {
     void say(String event, Object result) {
@@ -36,7 +38,7 @@ final class Driver {
 
     void report(String event, Callable<String> call) {
       try {
-        say(event, call.call());
+        Optional.ofNullable(call.call()).ifPresent(result -> say(event, result));
       } catch (RingfenceException error) {
         say(event, error.kind() == Kind.COMPACTED ? "compacted" : error.toString());
       } catch (Exception error) {
@@ -59,10 +61,14 @@ final class Driver {
             () -> job.report("ended", job.action.equals("watch") ? this::watch : this::hold));
   }
 
+  /** Returns null if the lock outlives this thread. */
   private String hold() throws InterruptedException {
     var ttl = Duration.ofMillis(job.ttl);
     if (job.action.equals("lead")) {
       client.election(job.name).withTtl(ttl).lead("java", this::work);
+    } else if (job.detached) {
+      announce(client.lock(job.name).withTtl(ttl).acquire());
+      return null;
     } else if (job.limit == null) {
       client.lock(job.name).withTtl(ttl).run(this::work);
     } else if (client
@@ -75,10 +81,14 @@ final class Driver {
     return "";
   }
 
-  private void work(Lock lock) {
+  private void announce(Lock lock) {
     held = lock;
     job.say("acquired", lock.token());
     lock.onLost(loss -> job.say("lost", loss.getMessage()));
+  }
+
+  private void work(Lock lock) {
+    announce(lock);
     finish.acquireUninterruptibly();
   }
 
