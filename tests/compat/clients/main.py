@@ -115,6 +115,8 @@ def clients(names: list[str]) -> dict[str, str]:
             waiting[f"etcd's client fails {title}"] = partial(control, title)
     # Its lock example has the default timeout, which a cold JVM beside compilers can use up.
     alone = {title: busy.pop(title) for title in busy.keys() & {"java-manual"}}
+    # So many watches would starve the leases of other scenarios.
+    alone |= {title: waiting.pop(title) for title in list(waiting) if "in_turns" in title}
     if commands and "storm" in parts:
         alone["storm"] = partial(storm.quick, list(commands))
     return results | run(busy, 3) | run(alone, 1) | run(waiting, 10)

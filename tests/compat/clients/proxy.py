@@ -26,6 +26,8 @@ class Proxy:
         self.tasks: set[object] = set()
         self.traps: dict[bytes, int] = {}
         self.trapped = 0
+        self.muting: bytes | None = None
+        self.muted: set[asyncio.StreamWriter] = set()
         # Limits each direction of each connection.
         self.bytes_per_second: int | None = None
         # All that the clients have sent.
@@ -60,7 +62,13 @@ class Proxy:
         on_loop(self.late.clear)
         on_loop(lambda: self.traps.update({text.encode(): skip}))
 
+    def mute(self, text: str) -> None:
+        """Keeps back the answers on each connection that sends this text from now on."""
+        on_loop(self.late.clear)
+        self.muting = text.encode()
+
     def deliver_trapped(self) -> None:
+        """Also delivers the answers that `mute` has kept back."""
         on_loop(self.late.set)
 
     def close(self) -> None:
@@ -111,6 +119,8 @@ class Proxy:
             while data := await requests.read(1 << 16):
                 await self.requests.wait()
                 self.heard += data
+                if self.muting and self.muting in data:
+                    self.muted.add(client)
                 if self.springs(data):
                     client.transport.abort()
                     await self.late.wait()
@@ -127,6 +137,8 @@ class Proxy:
         with contextlib.suppress(OSError):
             while data := await answers.read(1 << 16):
                 await self.answers.wait()
+                if client in self.muted:
+                    await self.late.wait()
                 await self.send(client, data)
         await self.answers.wait()
         client.close()

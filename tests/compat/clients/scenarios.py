@@ -5,12 +5,14 @@ A sleep here only gives a fault time to show. No scenario needs anything to happ
 
 import json
 import os
+import re
 import shutil
 import signal
 import time
 from collections.abc import Callable
 
-from drivers import Driver, Stage, same
+from cluster import PATIENCE_S
+from drivers import Driver, Stage, same, varint
 from members import Members, until
 
 SCENARIOS: dict[str, Callable[[Stage], None]] = {}
@@ -90,6 +92,36 @@ def forced_release(stage: Stage) -> None:
 
 
 @rule(3)
+def resumed_lock_watch(stage: Stage) -> None:
+    members = stage.begin()
+    stage.each(lambda one: one.hold(*BOTH))
+    revision = members.api("PUT", "kv/filler")["revision"]
+    # A WatchCreate has the key, and then the start revision.
+    claims = members.cli("kv", "list", "")
+    start = b"\x28" + varint(revision + 1)
+
+    def resumes_at_the_present(one: Driver) -> bool:
+        keys = re.findall(rf'"({one.client}-l\w+/[^"]+)"', claims)
+        same("the claims' keys", len(set(keys)), len(BOTH))
+        return all(key.encode() + start in members.proxy.heard for key in keys)
+
+    for _ in range(PATIENCE_S // 8):
+        # Each client learns of its watches' progress within five seconds.
+        time.sleep(7)
+        members.proxy.disconnect()
+        time.sleep(1)
+        if all(map(resumes_at_the_present, stage.drivers)):
+            break
+    stage.each(lambda one: same("it resumes at the present", resumes_at_the_present(one), True))
+    members.proxy.cut()
+    members.proxy.disconnect()
+    stage.each(lambda one: members.release(one.name("lock")))
+    stage.each(lambda one: members.release(one.name("lead")))
+    members.proxy.heal()
+    stage.each(lambda one: one.loses(*BOTH))
+
+
+@rule(3)
 def forced_release_without_read_right(stage: Stage) -> None:
     members = stage.cluster()
     members.start()
@@ -126,6 +158,44 @@ def narrow_link(stage: Stage) -> None:
         one.send("watch", "large")
         same("the snapshot's keys", one.expect("large", "snapshot"), 1)
         one.still_holds("lock")
+
+
+@rule(4)
+def watches_resume_in_turns(stage: Stage) -> None:
+    members = stage.begin()
+    proxy, jobs = members.proxy, [f"herd/{number}/" for number in range(150)]
+
+    @stage.each
+    def watches(one: Driver) -> None:
+        for job in jobs:
+            one.send("watch", job)
+            one.expect(job, "snapshot")
+
+    begun, before = time.monotonic(), len(proxy.heard)
+    proxy.mute("-herd/")
+    proxy.disconnect()
+
+    @stage.each
+    def waits_for_answers(one: Driver) -> None:
+        def resumed() -> int:
+            return len(set(re.findall(one.name(r"herd/\d+/").encode(), proxy.heard[before:])))
+
+        until("a watch resumes", resumed)
+        time.sleep(1)
+        # A client may give up an unanswered stream after three seconds, and open another.
+        count, turns = resumed(), 1 + (time.monotonic() - begun) // 3
+        same(f"{count} watches at once are few enough", count <= 128 * turns, True)
+
+    proxy.deliver_trapped()
+
+    @stage.each
+    def misses_nothing(one: Driver) -> None:
+        puts = [{"put": {"key": one.name(job), "value": ""}} for job in jobs[::10]]
+        revision = json.loads(members.cli("kv", "txn", given=json.dumps({"then": puts})))[
+            "revision"
+        ]
+        for job in jobs[::10]:
+            same("the change", one.expect(job, "change"), [revision, 1])
 
 
 @rule(4)
