@@ -39,7 +39,7 @@ HOLDERS: dict[str, Callable[[], list[str]]] = {
     "rust": rust,
     # The race detector would take most of the CPU time.
     "go": lambda: builds.go("driver"),
-    "etcd": lambda: builds.go("versus"),
+    "etcd": lambda: [*builds.go("versus"), "storm"],
     "zookeeper": lambda: other("zookeeper"),
     "redis": lambda: other("redis"),
 }

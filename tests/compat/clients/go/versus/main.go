@@ -1,5 +1,6 @@
-// Without arguments, a driver on etcd's client, for the storm and to show that the suite can fail.
-// With THREADS and ROUNDS, it measures locks with that client and with ours.
+// Without arguments, a driver on etcd's client, which shows that the suite can fail. With
+// "storm", the same with pings. With THREADS and ROUNDS, it measures locks with that client and
+// with ours.
 package main
 
 import (
@@ -23,8 +24,13 @@ import (
 var ctx = context.Background()
 
 func main() {
-	theirs := must(etcd.New(etcd.Config{Endpoints: strings.Split(os.Getenv("RINGFENCE_ENDPOINTS"), ",")}))
-	if len(os.Args) == 1 {
+	config := etcd.Config{Endpoints: strings.Split(os.Getenv("RINGFENCE_ENDPOINTS"), ",")}
+	if len(os.Args) == 2 {
+		// By default etcd's client sends no pings, so its watches stay with a frozen member.
+		config.DialKeepAliveTime, config.DialKeepAliveTimeout = 10*time.Second, 3*time.Second
+	}
+	theirs := must(etcd.New(config))
+	if len(os.Args) <= 2 {
 		drive(theirs)
 		return
 	}
