@@ -148,7 +148,7 @@ impl Watching {
     /// Takes the next step on this thread, outside the budget for messages. If another step may
     /// follow, queues the watch in the mailbox again.
     pub fn step(&mut self) -> Step {
-        let found = self.look(MESSAGE_BYTES).unwrap_or_else(|wanted| self.hub.catch_up.read(&wanted));
+        let found = self.look(MESSAGE_BYTES).unwrap_or_else(|| self.hub.catch_up.read(&self.wanted(MESSAGE_BYTES)));
         self.take(found)
     }
 
@@ -156,9 +156,10 @@ impl Watching {
     /// `outbox` has room for the message. Cancelling it loses the watch's turn, but no event.
     pub(crate) async fn step_into(&mut self, outbox: &Outbox) -> Step {
         loop {
-            let found = match self.look(outbox.message_bytes()) {
-                Ok(found) => found,
-                Err(wanted) => self.hub.catch_up.read_in_turn(wanted).await,
+            let bytes_max = outbox.message_bytes();
+            let found = match self.look(bytes_max) {
+                Some(found) => found,
+                None => self.hub.catch_up.read_in_turn(self.wanted(bytes_max)).await,
             };
             let bytes = found.bytes();
             if outbox.try_fill(bytes) {
@@ -169,8 +170,8 @@ impl Watching {
         }
     }
 
-    /// Finds the next message if that is quick. Otherwise returns what to read from the state.
-    fn look(&self, bytes_max: usize) -> Result<Found, Wanted> {
+    /// Finds the next message if that is quick. `None` if the watch must read the state.
+    fn look(&self, bytes_max: usize) -> Option<Found> {
         let position = self.feed.position();
         if position.live {
             let mut bytes = 0;
@@ -179,17 +180,20 @@ impl Watching {
                 bytes += change_bytes(change);
                 is_first || bytes <= bytes_max
             });
-            return Ok(Found::Buffered(fitting.cloned().collect()));
+            return Some(Found::Buffered(fitting.cloned().collect()));
         }
         let from = position.next;
         drop(position);
-        if self.snapping.is_none() {
-            let founded = self.hub.founded_after(from).map(Found::Compacted);
-            if let Some(found) = founded.or_else(|| self.hub.catch_up.glance(self.feed.span(), from)) {
-                return Ok(found);
-            }
+        if self.snapping.is_some() {
+            return None;
         }
-        Err(Wanted { filter: self.filter().clone(), from, snapping: self.snapping.clone(), bytes_max })
+        let founded = self.hub.founded_after(from).map(Found::Compacted);
+        founded.or_else(|| self.hub.catch_up.glance(self.feed.span(), from))
+    }
+
+    fn wanted(&self, bytes_max: usize) -> Wanted {
+        let from = self.feed.position().next;
+        Wanted { filter: self.filter().clone(), from, snapping: self.snapping.clone(), bytes_max }
     }
 
     /// Moves the cursor past what was found, and makes a step of it.
