@@ -32,6 +32,7 @@ use crate::{
     last_heard::LastHeard,
     limits::{CONNECTIONS_MAX, FILES_RESERVED, FIRST_BYTE_TIMEOUT, HANDSHAKE_TIMEOUT},
     open_files,
+    turns::Turns,
 };
 
 /// The pause after `accept` fails. Without it, a persistent error would cause a busy loop.
@@ -220,6 +221,8 @@ pub struct Connection {
     ahead: Vec<u8>,
     /// The time of the last read, tracked only after a caller has asked for it.
     last_heard: Option<LastHeard>,
+    /// The turns that bound the reads, if the connection takes turns.
+    turns: Option<Turns>,
     has_written: bool,
     _counted: Counted,
 }
@@ -227,7 +230,16 @@ pub struct Connection {
 impl Connection {
     fn new(wire: Wire, is_link: bool, counted: Counted) -> Self {
         let silence = Some(Box::pin(sleep(FIRST_BYTE_TIMEOUT)));
-        Self { wire, is_link, silence, ahead: Vec::new(), last_heard: None, has_written: false, _counted: counted }
+        Self {
+            wire,
+            is_link,
+            silence,
+            ahead: Vec::new(),
+            last_heard: None,
+            turns: None,
+            has_written: false,
+            _counted: counted,
+        }
     }
 
     /// Whether this connection is a link rather than HTTP. Always false unless the port was set up
@@ -239,6 +251,11 @@ impl Connection {
     /// Starts tracking the time of the last read, and returns the tracker.
     pub fn last_heard(&mut self) -> LastHeard {
         self.last_heard.get_or_insert_with(LastHeard::now).clone()
+    }
+
+    /// Reads no more in one turn than the turn allows.
+    pub(crate) fn read_in(&mut self, turns: Turns) {
+        self.turns = Some(turns);
     }
 
     /// Checks whether the connection begins with these bytes, without consuming them.
@@ -288,7 +305,15 @@ impl Connection {
     }
 
     fn poll_wire(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.turns.as_ref().is_some_and(|turns| !turns.may_read()) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
         let read = on_wire!(self, stream => Pin::new(stream).poll_read(context, buffer));
+        if let Some(turns) = &self.turns {
+            turns.has_read(buffer.filled().len() - before);
+        }
         if let Some(heard) = self.last_heard.as_ref().filter(|_| read.is_ready()) {
             heard.note();
         }

@@ -7,6 +7,8 @@
 #[cfg(madsim)]
 pub mod attended;
 #[cfg(not(madsim))]
+mod budget;
+#[cfg(not(madsim))]
 pub mod http;
 #[cfg(not(madsim))]
 mod incoming;
@@ -20,6 +22,8 @@ pub mod open_files;
 #[cfg(madsim)]
 mod simulated;
 mod tls;
+#[cfg(not(madsim))]
+mod turns;
 
 #[cfg(not(madsim))]
 pub use incoming::{CertificateName, Connection, Incoming};

@@ -12,6 +12,10 @@ pub const MESSAGE_BYTES_MAX: usize = 4 << 20;
 /// milliseconds, and large enough that each connection can batch its writes.
 pub const CALLS_PER_TURN: usize = 64;
 
+/// An HTTP/2 connection yields to the others once it has read this many bytes. They hold some
+/// hundred small requests, which take about a millisecond to parse.
+pub const READ_BYTES_PER_TURN: usize = 32 << 10;
+
 /// Maximum number of open connections. Each client opens two: a gRPC connection, which takes about
 /// 30 KiB when idle, and a link, which takes 10 KiB. So this many connections need about 650 MiB.
 /// Further connections are closed at once, to protect the open ones.
@@ -21,13 +25,37 @@ pub const CONNECTIONS_MAX: usize = 32_768;
 /// clients.
 pub const FILES_RESERVED: usize = 256;
 
-/// Maximum number of concurrent calls on one connection or link. Further calls wait.
+/// Maximum number of concurrent calls on one connection or link. Further calls wait on a
+/// connection, and are refused on a link.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2048;
 
 /// Maximum number of long-lived calls on one connection: streams, and waits for a lock. Further
 /// long-lived calls are refused. These calls have their own limit. Otherwise a client that waits
 /// for many locks would use up its calls, and couldn't release the locks that it holds.
 pub const LASTING_CALLS_MAX: usize = 32_768;
+
+/// The number of a connection's slots that only renewals may take, so that they start even if all
+/// other slots are in use. Further renewals count as long-lived calls.
+pub const RENEWALS_MAX: usize = 2048;
+
+/// Maximum memory of a port's requests that are still arriving, or wait for their handlers. A
+/// request that needs more is refused. One connection's share holds thousands of writes of 20 KB.
+pub const UNREAD_BYTES_MAX: usize = 128 << 20;
+
+/// The same for renewals, which no other requests may crowd out.
+pub const RENEWAL_BYTES_MAX: usize = 16 << 20;
+
+/// A request's first bytes don't count, so that a client can release a lock when the memory for
+/// requests is spent.
+pub const UNCOUNTED_BYTES: usize = 1 << 10;
+
+/// How long a stream's handler may leave bytes unread once the memory for requests is spent. Then
+/// the stream is refused, because its bytes block the connection's other calls.
+pub const UNREAD_PATIENCE: Duration = Duration::from_millis(250);
+
+/// Streams pass to and from a connection in pieces of this size, which is that of an HTTP/2 frame.
+/// The connection holds at most four pieces of a response that its client doesn't read.
+pub const PIECE_BYTES: usize = 16 << 10;
 
 /// Maximum number of open requests on an HTTP/2 connection, including those queued behind the limit
 /// on concurrent calls.
@@ -37,7 +65,7 @@ pub const REQUESTS_OPEN_MAX: u32 = 2 * LASTING_CALLS_MAX as u32;
 /// they need them, and leave them idle for up to a minute.
 pub const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The timeout for a TLS handshake, and for the preface of HTTP/2 or of a link.
+/// The timeout for a TLS handshake, and for the preface of a link.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The interval at which a silent client is pinged, so that the calls and connections of a dead

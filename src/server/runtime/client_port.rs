@@ -43,7 +43,7 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
         let identify = move |token: Option<&str>| callers.identify(token, name.as_ref().map(|name| &*name.0), None);
         transport::links::serve(identify, cluster.clone(), connection, closing)
     };
-    let answers = ringfence_listen::http::Answers { calls, requests, lasts };
+    let answers = ringfence_listen::http::Answers { calls, requests, kind, is_unary };
     ringfence_listen::http::serve(incoming.sorted(), answers, link, closing).boxed()
 }
 
@@ -66,10 +66,22 @@ pub fn serve(incoming: Incoming, backend: &Backend<'_>, closing: Stopping) -> Bo
     served.boxed()
 }
 
-/// Whether a call waits for other clients, or is a stream that stays open.
 #[cfg(not(madsim))]
-fn lasts(path: &str) -> bool {
-    ringfence_etcd::transport::LASTING.contains(&path) || transport::LASTING.contains(&path)
+fn kind(path: &str) -> ringfence_listen::http::Kind {
+    if ringfence_etcd::transport::is_served(path) {
+        ringfence_etcd::transport::kind(path)
+    } else {
+        transport::kind(path)
+    }
+}
+
+#[cfg(not(madsim))]
+fn is_unary(path: &str) -> bool {
+    if ringfence_etcd::transport::is_served(path) {
+        ringfence_etcd::transport::is_unary(path)
+    } else {
+        transport::is_unary(path)
+    }
 }
 
 /// The routes for all requests that aren't gRPC. A guard in front of the routes refuses requests

@@ -1,6 +1,7 @@
 //! Failures of disks, members, networks and clients.
 
 pub mod abuse;
+mod bursts;
 mod cut_off;
 mod failing_disk;
 mod far_clients;

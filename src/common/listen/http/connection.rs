@@ -1,36 +1,47 @@
 //! Serves one connection, over HTTP/2 or HTTP/1.1, and routes its requests to their handlers.
 
-use std::future::{Future, poll_fn, ready};
-use std::{net::SocketAddr, pin::pin, task::Poll};
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    net::SocketAddr,
+    pin::pin,
+    sync::Arc,
+    task::Poll,
+    time::{Duration, SystemTime},
+};
 
 use axum::{Router, extract::ConnectInfo};
-use bytes::Bytes;
-use futures::FutureExt;
-use futures::future::{BoxFuture, Either};
-use h2::server::Builder;
-use http::{HeaderMap, Request, Response, header::CONTENT_TYPE};
-use hyper::{server::conn::http1, service::service_fn};
-use hyper_util::rt::TokioIo;
+use futures::{FutureExt, future::BoxFuture};
+use http::{
+    HeaderValue, Request, Response, StatusCode,
+    header::{CONTENT_TYPE, DATE},
+};
+use hyper::{
+    body::Incoming,
+    server::conn::{http1, http2},
+    service::service_fn,
+};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use ringfence_link::watch_over;
 use ringfence_stopping::Stopping;
-use tokio::time::timeout;
-use tonic::{Status, body::Body};
+use tonic::body::Body;
 use tower::Service;
 
 use super::{
+    admission::{Admission, Kind, Shared},
+    answer::{Answer, Reply},
     authority::{self, Readable},
-    calls::{Calls, Kind},
-    exchange::{Answer, RequestBody, dated, exchange, unbuffered},
     idle::HeadTimer,
-    pings::Pings,
+    pings,
+    request::RequestBody,
 };
 use crate::{
     CertificateName, Connection,
     limits::{
-        CONNECTION_WINDOW_BYTES, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT,
-        KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, LASTING_CALLS_MAX, PENDING_RESETS_MAX, REQUESTS_OPEN_MAX,
-        STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
+        CONNECTION_WINDOW_BYTES, HEADER_BYTES_MAX, HTTP1_BUFFER_BYTES, IDLE_TIMEOUT, KEEPALIVE_INTERVAL,
+        KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, PIECE_BYTES, REQUESTS_OPEN_MAX, STREAM_WINDOW_BYTES,
     },
+    turns::{Calls, Turns},
 };
 
 /// The prefix of the content type of all gRPC requests.
@@ -41,9 +52,10 @@ const GRPC: &[u8] = b"application/grpc";
 pub struct Answers<C> {
     /// The handler for gRPC calls.
     pub calls: C,
-    /// Returns whether the call with this path is long-lived: a stream, or a wait for other
-    /// clients.
-    pub lasts: fn(&str) -> bool,
+    /// Returns the kind of the call with this path.
+    pub kind: fn(&str) -> Kind,
+    /// Returns whether a [table of unary calls](super::unary::Unary) has this path.
+    pub is_unary: fn(&str) -> bool,
     /// The router for all other requests.
     pub requests: Router,
 }
@@ -67,39 +79,43 @@ impl Client {
     }
 }
 
-impl<C, F> Answers<C>
-where
-    C: Fn(Request<RequestBody>) -> F + 'static,
-    F: Future<Output = Answer> + 'static,
-{
-    /// Classifies a request as short or long-lived. Every plain HTTP request counts as long-lived,
-    /// because such a request may stay open to hold a lock.
-    fn kind<B>(&self, request: &Request<B>) -> Kind {
-        let is_short = is_grpc(request.headers()) && !(self.lasts)(request.uri().path());
-        if is_short { Kind::Short } else { Kind::LongLived }
-    }
+/// What the requests of an HTTP/2 connection share.
+struct Served<C> {
+    answers: Answers<C>,
+    client: Client,
+    admission: Admission,
+}
 
-    /// Routes an HTTP/2 request to its handler. gRPC is served only over HTTP/2, and browsers use
-    /// HTTP/2 only with TLS. So a web page can't reach gRPC through DNS rebinding.
-    fn answer(
-        &self,
-        mut request: Request<RequestBody>,
-        client: &Client,
-    ) -> Either<F, impl Future<Output = Answer> + Send + use<C, F>> {
-        if is_grpc(request.headers()) {
-            client.attach_certificate_name(&mut request);
-            return Either::Left((self.calls)(request));
+impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
+    /// Routes a request to its handler. gRPC is served only over HTTP/2, and browsers use HTTP/2
+    /// only with TLS. So a web page can't reach gRPC through DNS rebinding.
+    async fn answer(self: Arc<Self>, request: Request<Incoming>) -> Result<Response<Reply>, Infallible> {
+        let (head, body) = request.into_parts();
+        let is_grpc = head.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC));
+        // Any plain request may stay open to hold a lock.
+        let kind = if is_grpc { (self.answers.kind)(head.uri.path()) } else { Kind::Lasting };
+        let is_unary = is_grpc && (self.answers.is_unary)(head.uri.path());
+        let (mut request, slot) = match self.admission.admit(kind, is_unary, body).await {
+            Ok((body, slot)) => (Request::from_parts(head, body), slot),
+            Err(status) => {
+                let mut refusal = Answer::Unary(Err(status)).reply(None);
+                *refusal.status_mut() = if is_grpc { StatusCode::OK } else { StatusCode::TOO_MANY_REQUESTS };
+                return Ok(refusal);
+            }
+        };
+        if is_grpc {
+            self.client.attach_certificate_name(&mut request);
+            return Ok((self.answers.calls)(request).await.reply(slot));
         }
-        let answer = request_answer(&self.requests, authority::without_none(request), client);
-        Either::Right(answer.map(|response| Answer::Response(dated(response.map(Body::new)))))
+        let mut response = route(&self.answers.requests, authority::without_none(request), &self.client).await;
+        if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now())) {
+            response.headers_mut().entry(DATE).or_insert(now);
+        }
+        Ok(Answer::Response(response).reply(slot))
     }
 }
 
-fn request_answer<B>(
-    router: &Router,
-    mut request: Request<B>,
-    client: &Client,
-) -> BoxFuture<'static, Response<axum::body::Body>>
+fn route<B>(router: &Router, mut request: Request<B>, client: &Client) -> BoxFuture<'static, Response<Body>>
 where
     B: http_body::Body<Data = bytes::Bytes, Error: Into<axum::BoxError>> + Send + 'static,
 {
@@ -107,101 +123,72 @@ where
     if let Some(address) = client.address {
         request.extensions_mut().insert(ConnectInfo(address));
     }
-    let answer = router.clone().call(request);
-    Box::pin(async move {
-        let Ok(response) = answer.await;
-        unbuffered(response)
-    })
+    router.clone().call(request).map(|Ok(response)| response.map(Body::new)).boxed()
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(GRPC))
-}
-
-fn settings() -> Builder {
-    let mut settings = Builder::new();
+fn settings(turns: Turns) -> http2::Builder<Turns> {
+    let mut settings = http2::Builder::new(turns);
     settings
+        .timer(TokioTimer::new())
+        .keep_alive_interval(KEEPALIVE_INTERVAL)
+        // `hyper` only sends the pings. Its timeout can't tell a slow client from a silent one.
+        .keep_alive_timeout(Duration::from_secs(24 * 3600))
+        .auto_date_header(false)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .max_send_buf_size(2 * PIECE_BYTES)
         .max_concurrent_streams(REQUESTS_OPEN_MAX)
         .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
         .max_header_list_size(HEADER_BYTES_MAX);
     settings
 }
 
-fn too_many() -> Status {
-    Status::resource_exhausted(format!(
-        "{LASTING_CALLS_MAX} waiting calls or streams are open on this connection; open another connection"
-    ))
-}
-
 /// Serves an HTTP/2 connection until it ends. When the server shuts down, open calls are allowed to
 /// finish.
-pub async fn run<C, F>(mut connection: Connection, answers: Answers<C>, closing: Stopping) -> Result<(), h2::Error>
+pub async fn run<C, F>(
+    mut connection: Connection,
+    answers: Answers<C>,
+    shared: Shared,
+    closing: Stopping,
+) -> hyper::Result<()>
 where
-    C: Fn(Request<RequestBody>) -> F + 'static,
+    C: Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
     F: Future<Output = Answer> + Send + 'static,
 {
-    let (client, last_heard) = (Client::of(&connection), connection.last_heard());
-    let handshake = timeout(HANDSHAKE_TIMEOUT, settings().handshake::<_, Bytes>(Readable::new(connection)));
-    let Some(Ok(begun)) = closing.run(handshake).await else { return Ok(()) };
-    let mut http = begun?;
-    let (mut calls, mut pings) = (Calls::default(), Pings::new(http.ping_pong(), last_heard));
-    let (mut closed_signal, mut ending) = (pin!(closing.wait()), false);
+    let mut calls = Calls::default();
+    connection.read_in(calls.turns());
+    let mut gone = pin!(pings::unanswered(connection.last_heard()));
+    let served =
+        Arc::new(Served { answers, client: Client::of(&connection), admission: Admission::new(shared, calls.turns()) });
+    let service = service_fn(move |request| served.clone().answer(request));
+    let mut http = pin!(settings(calls.turns()).serve_connection(TokioIo::new(Readable::new(connection)), service));
+    let mut closed = pin!(closing.wait().fuse());
     poll_fn(|context| {
-        if !ending && closed_signal.as_mut().poll(context).is_ready() {
-            ending = true;
-            http.graceful_shutdown();
-        }
-        if pings.poll_gone(context).is_ready() {
-            return Poll::Ready(Ok(()));
+        if closed.as_mut().poll(context).is_ready() {
+            http.as_mut().graceful_shutdown();
         }
         calls.begin_turn();
-        // Poll the open calls before the connection, so that their responses are sent in one write.
-        calls.poll_woken(context);
         loop {
-            let mut any = false;
-            loop {
-                if calls.count(Kind::Short) >= STREAMS_PER_CONNECTION_MAX as usize {
-                    // At the limit, accept no more requests: `h2` queues them. Keep polling the
-                    // connection, so that it still reads and writes.
-                    if http.poll_closed(context)?.is_ready() {
-                        return Poll::Ready(Ok(()));
-                    }
-                    break;
-                }
-                let Poll::Ready(accepted) = http.poll_accept(context) else { break };
-                let Some((request, respond)) = accepted.transpose()? else { return Poll::Ready(Ok(())) };
-                any = true;
-                match answers.kind(&request) {
-                    Kind::LongLived if calls.count(Kind::LongLived) >= LASTING_CALLS_MAX => {
-                        calls.add(Kind::Short, exchange(respond, ready(Answer::Unary(Err(too_many())))));
-                    }
-                    kind => {
-                        let answer = answers.answer(request.map(RequestBody::new), &client);
-                        calls.add(kind, exchange(respond, answer));
-                    }
-                }
-            }
-            if !any {
-                return Poll::Pending;
-            }
+            // Poll the calls before the connection, so that their responses are sent in one write.
             calls.poll_woken(context);
+            if let Poll::Ready(ended) = http.as_mut().poll(context) {
+                return Poll::Ready(ended);
+            }
+            if !calls.has_new() {
+                return gone.as_mut().poll(context).map(Ok);
+            }
         }
     })
     .await
 }
 
-pub async fn run_http1(
-    mut connection: Connection,
-    requests: Router,
-    closing: Stopping,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+pub async fn run_http1(mut connection: Connection, requests: Router, closing: Stopping) -> Result<(), axum::BoxError> {
     // Use TCP keepalive to detect a dead client. Only HTTP/1.1 needs this, since HTTP/2 has pings.
     watch_over(connection.tcp(), KEEPALIVE_INTERVAL + KEEPALIVE_TIMEOUT)?;
     let client = Client::of(&connection);
-    let service =
-        service_fn(move |request| request_answer(&requests, request, &client).map(Ok::<_, std::convert::Infallible>));
+    let service = service_fn(move |request| {
+        route(&requests, request, &client).map(|response| Ok::<_, Infallible>(Answer::Response(response).reply(None)))
+    });
     let http = http1::Builder::new()
         .timer(HeadTimer::new(connection.last_heard()))
         .header_read_timeout(IDLE_TIMEOUT)

@@ -4,18 +4,19 @@
 //! Requests with gRPC's content type go to `calls`. All other requests go to a router, to which
 //! [the protocols add their routes](Answers::requests).
 //!
-//! HTTP/2 uses `h2` directly: [`connection`] accepts requests, and [`exchange`] sends their
-//! answers. [Unary] calls bypass the routers, codecs and bodies that only streams need. For this
-//! fast path, each protocol has a table of its frequent unary calls.
+//! `hyper` speaks both versions. An HTTP/2 request passes `admission` before its handler starts.
+//! [Unary] calls bypass the routers and codecs that only streams need. For this fast path, each
+//! protocol has a table of its frequent unary calls.
 //!
 //! [Unary]: unary::Unary
 
+mod admission;
+mod answer;
 mod authority;
-mod calls;
 mod connection;
-mod exchange;
 mod idle;
 mod pings;
+mod request;
 pub mod unary;
 
 use std::{future::Future, pin::pin};
@@ -26,8 +27,13 @@ use ringfence_stopping::Stopping;
 use ringfence_tls::HTTP;
 use tokio::task::JoinSet;
 
-pub use self::connection::Answers;
-pub use self::exchange::{Answer, RequestBody};
+use self::admission::Shared;
+pub use self::{
+    admission::Kind,
+    answer::Answer,
+    connection::Answers,
+    request::{RequestBody, is_overloaded},
+};
 use crate::Connection;
 
 /// The first bytes from an HTTP/2 client. No HTTP/1.1 method begins with them.
@@ -47,7 +53,7 @@ pub async fn serve<C, F, L>(
     F: Future<Output = Answer> + Send + 'static,
     L: Future<Output = ()> + Send + 'static,
 {
-    let mut connections = JoinSet::new();
+    let (mut connections, shared) = (JoinSet::new(), Shared::new());
     {
         let mut incoming = pin!(incoming);
         loop {
@@ -62,7 +68,7 @@ pub async fn serve<C, F, L>(
                     connections.spawn(link(connection, closing.clone()));
                 }
                 Some(Ok(connection)) => {
-                    connections.spawn(run(connection, answers.clone(), closing.clone()));
+                    connections.spawn(run(connection, answers.clone(), shared.clone(), closing.clone()));
                 }
                 Some(Err(error)) => tracing::debug!(%error, "a connection couldn't be established"),
                 None => break,
@@ -74,17 +80,15 @@ pub async fn serve<C, F, L>(
 }
 
 /// Serves one connection until it ends.
-async fn run<C, F>(mut connection: Connection, answers: Answers<C>, closing: Stopping)
+async fn run<C, F>(mut connection: Connection, answers: Answers<C>, shared: Shared, closing: Stopping)
 where
     C: Fn(Request<RequestBody>) -> F + Send + Sync + 'static,
     F: Future<Output = Answer> + Send + 'static,
 {
-    let ended = match speaks_http2(&mut connection).await {
-        Ok(true) => connection::run(connection, answers, closing).await.map_err(|error| error.to_string()),
-        Ok(false) => {
-            connection::run_http1(connection, answers.requests, closing).await.map_err(|error| error.to_string())
-        }
-        Err(error) => Err(error.to_string()),
+    let ended: Result<(), axum::BoxError> = match speaks_http2(&mut connection).await {
+        Ok(true) => connection::run(connection, answers, shared, closing).await.map_err(Into::into),
+        Ok(false) => connection::run_http1(connection, answers.requests, closing).await,
+        Err(error) => Err(error.into()),
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended");

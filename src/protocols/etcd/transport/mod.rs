@@ -4,21 +4,18 @@
 mod unary;
 
 #[cfg(not(madsim))]
-use std::sync::Arc;
-
-#[cfg(not(madsim))]
 use futures::{FutureExt, future::BoxFuture};
 #[cfg(not(madsim))]
 use http::Request;
 #[cfg(madsim)]
 use ringfence_listen::attended::Attended;
 #[cfg(not(madsim))]
-use ringfence_listen::http::{Answer, RequestBody};
+use ringfence_listen::http::{Answer, Kind, RequestBody, is_overloaded};
 use ringfence_listen::limits::MESSAGE_BYTES_MAX;
 #[cfg(madsim)]
 use tonic::transport::server::Router as Routes;
 #[cfg(not(madsim))]
-use tonic::{body::Body, service::Routes};
+use tonic::{Status, body::Body, service::Routes};
 
 use crate::{
     Frontend,
@@ -41,13 +38,28 @@ const PACKAGES: [&str; 3] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."];
 
 /// The paths of long-running calls: those that wait for other clients, and streams that stay open.
 #[cfg(not(madsim))]
-pub const LASTING: [&str; 5] = [
+const LASTING: [&str; 4] = [
     "/v3lockpb.Lock/Lock",
     "/v3electionpb.Election/Campaign",
     "/v3electionpb.Election/Observe",
-    "/etcdserverpb.Lease/LeaseKeepAlive",
     "/etcdserverpb.Watch/Watch",
 ];
+
+/// Returns which of a connection's limits applies to the call with this path.
+#[cfg(not(madsim))]
+pub fn kind(path: &str) -> Kind {
+    match path {
+        "/etcdserverpb.Lease/LeaseKeepAlive" => Kind::Renewal,
+        _ if LASTING.contains(&path) => Kind::Lasting,
+        _ => Kind::Short,
+    }
+}
+
+/// Whether the table of unary calls has this path.
+#[cfg(not(madsim))]
+pub fn is_unary(path: &str) -> bool {
+    unary::METHODS.has(path)
+}
 
 /// Whether a gRPC path belongs to etcd's API.
 #[cfg(not(madsim))]
@@ -60,17 +72,22 @@ pub fn is_served(path: &str) -> bool {
 pub fn calls(
     frontend: &Frontend,
 ) -> impl Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Clone + Send + Sync + 'static + use<> {
-    let (frontend, routes, unary) =
-        (frontend.clone(), add(Routes::default(), frontend).prepare(), Arc::new(unary::methods()));
-    move |request| match unary.method(&request) {
-        Some(method) => method(frontend.clone(), request)
-            .map(|outcome| Answer::Unary(outcome.map_err(errors::of_transport)))
-            .boxed(),
+    let (frontend, routes) = (frontend.clone(), add(Routes::default(), frontend).prepare());
+    move |request| match unary::METHODS.method(&request) {
+        Some(method) => {
+            method(frontend.clone(), request).map(|outcome| Answer::Unary(outcome.map_err(explain))).boxed()
+        }
         None => {
             let answer = tower::Service::call(&mut routes.clone(), request.map(Body::new));
             answer.map(|Ok(response)| Answer::Response(response)).boxed()
         }
     }
+}
+
+/// Replaces the transport's own errors with etcd's.
+#[cfg(not(madsim))]
+fn explain(status: Status) -> Status {
+    if is_overloaded(&status) { errors::TOO_MANY_REQUESTS.into() } else { errors::of_transport(status) }
 }
 
 /// Adds all of etcd's services to these routes.

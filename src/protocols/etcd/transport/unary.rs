@@ -1,5 +1,7 @@
 //! The table of frequent unary calls.
 
+use std::sync::LazyLock;
+
 use ringfence_listen::http::unary::Unary;
 
 use crate::{
@@ -11,7 +13,9 @@ use crate::{
     },
 };
 
-pub fn methods() -> Unary<Frontend> {
+pub static METHODS: LazyLock<Unary<Frontend>> = LazyLock::new(methods);
+
+fn methods() -> Unary<Frontend> {
     Unary::<Frontend>::default()
         .with("/etcdserverpb.KV/Range", kv::range)
         .with("/etcdserverpb.KV/Put", |frontend, request| async move { frontend.put(request).await })

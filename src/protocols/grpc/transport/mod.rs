@@ -26,7 +26,7 @@ mod router;
 mod unary;
 
 #[cfg(not(madsim))]
-pub use calls::{LASTING, calls};
+pub use calls::{calls, is_unary, kind};
 #[cfg(not(madsim))]
 pub use deadline::time as timeout_of;
 #[cfg(not(madsim))]

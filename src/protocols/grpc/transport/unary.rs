@@ -1,5 +1,7 @@
 //! The table of frequent unary calls.
 
+use std::sync::LazyLock;
+
 use ringfence_listen::http::unary::Unary;
 use ringfence_proto::v1::{
     election_server::Election as _, kv_server::Kv as _, lock_server::Lock as _, session_server::Session as _,
@@ -7,9 +9,11 @@ use ringfence_proto::v1::{
 
 use crate::frontend::Frontend;
 
-/// Returns the table of unary methods. It must include every call that marks a write as [under
+/// The table of unary methods. It must include every call that marks a write as [under
 /// way](ringfence_service::Underway).
-pub fn methods() -> Unary<Frontend> {
+pub static METHODS: LazyLock<Unary<Frontend>> = LazyLock::new(methods);
+
+fn methods() -> Unary<Frontend> {
     Unary::<Frontend>::default()
         .with("/ringfence.v1.Kv/Range", |frontend, request| async move { frontend.range(request).await })
         .with("/ringfence.v1.Kv/Put", |frontend, request| async move { frontend.put(request).await })
