@@ -193,7 +193,8 @@ pub struct Calls {
     unanswered: OpenCalls,
     stops: BoxFuture<'static, ()>,
     closing: bool,
-    /// The last message was full, so the next poll first yields to other tasks.
+    /// The last turn used up its calls or its message, so the next poll first yields to other
+    /// tasks.
     rests: bool,
 }
 
@@ -281,8 +282,8 @@ impl Calls {
         Ok(())
     }
 
-    /// Starts the calls that have arrived, and polls the open ones. Returns true if the response
-    /// message is full.
+    /// Starts the calls that have arrived, and polls the open ones. Returns true if the stream
+    /// must yield after sending the response.
     fn turn(&mut self, context: &mut Context<'_>, response: &mut PipelineResponse) -> Result<bool, Status> {
         // Read the clock at most twice per turn, however many calls there are.
         let (mut begun, now) = (0, Instant::now());
@@ -306,7 +307,7 @@ impl Calls {
                 return Ok(true);
             }
         }
-        Ok(false)
+        Ok(begun == CALLS_PER_TURN && !response.answers.is_empty())
     }
 }
 
@@ -325,7 +326,7 @@ impl Stream for Calls {
             response.closing = true;
         }
         match this.turn(context, &mut response) {
-            Ok(full) => this.rests = full,
+            Ok(rests) => this.rests = rests,
             Err(status) => {
                 // Drop all open calls without an answer.
                 (this.requests, this.next) = (None, Vec::new().into_iter());
