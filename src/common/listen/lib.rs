@@ -9,6 +9,10 @@ pub mod attended;
 #[cfg(not(madsim))]
 mod budget;
 #[cfg(not(madsim))]
+mod connection;
+#[cfg(not(madsim))]
+mod handshakes;
+#[cfg(not(madsim))]
 pub mod http;
 #[cfg(not(madsim))]
 mod incoming;
@@ -26,7 +30,9 @@ mod tls;
 mod turns;
 
 #[cfg(not(madsim))]
-pub use incoming::{CertificateName, Connection, Incoming};
+pub use connection::{CertificateName, Connection};
+#[cfg(not(madsim))]
+pub use incoming::{Incoming, bind};
 #[cfg(madsim)]
 pub use simulated::{CertificateName, Connection, Incoming};
 #[cfg(not(madsim))]

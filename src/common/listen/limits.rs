@@ -21,6 +21,11 @@ pub const READ_BYTES_PER_TURN: usize = 32 << 10;
 /// Further connections are closed at once, to protect the open ones.
 pub const CONNECTIONS_MAX: usize = 32_768;
 
+/// Maximum number of connections that wait to be accepted. After a failure, all clients connect at
+/// once, and one that finds no room tries again only after a second. Linux lowers this number to
+/// `net.core.somaxconn`.
+pub const ACCEPT_BACKLOG: i32 = 32_768;
+
 /// The number of file descriptors reserved for the log, snapshots and peers, and so unavailable for
 /// clients.
 pub const FILES_RESERVED: usize = 256;

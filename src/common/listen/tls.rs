@@ -16,7 +16,7 @@ pub struct TlsFiles {
 
 #[cfg(not(madsim))]
 mod files {
-    use ringfence_tls::{Acceptor, Connector, Group, Source, TlsError};
+    use ringfence_tls::{Acceptor, Connector, Expected, Group, Source, TlsError};
 
     use super::TlsFiles;
 
@@ -34,9 +34,21 @@ mod files {
         /// Returns the TLS sources for the peer port of the member that advertises this
         /// `host:port`.
         pub fn of_peer_port(&self, address: &str) -> Group {
-            let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-            Group { member: Some(host.to_owned()), ..self.of_client_port() }
+            Group { member: Some(host(address)), ..self.of_client_port() }
         }
+
+        /// Reads the files of the client port that is advertised as `address`. `peers` are the
+        /// peer port's sources.
+        ///
+        /// # Errors
+        /// If a file is unreadable or invalid.
+        pub fn for_clients(&self, address: &str, peers: Option<Group>) -> Result<Acceptor, TlsError> {
+            Acceptor::expecting(self.of_client_port(), Expected { host: host(address), peers })
+        }
+    }
+
+    fn host(address: &str) -> String {
+        address.rsplit_once(':').map_or(address, |(host, _)| host).to_owned()
     }
 
     /// TLS for connections from and to other members, from one set of files.

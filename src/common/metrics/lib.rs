@@ -34,6 +34,10 @@ pub static WATCHES: Gauge = Gauge::new();
 pub static WATCHES_BEHIND: Gauge = Gauge::new();
 /// Watch streams that were aborted, because they weren't read while others waited for memory.
 pub static WATCH_STREAMS_ABORTED: Counter = Counter::new();
+/// Open connections of clients and other members.
+pub static CONNECTIONS: Gauge = Gauge::new();
+/// Connections that were closed at once, because too many were open.
+pub static CONNECTIONS_REFUSED: Counter = Counter::new();
 /// Connected Redis clients.
 pub static REDIS_CONNECTIONS: Gauge = Gauge::new();
 /// Connected ZooKeeper clients.
@@ -104,6 +108,8 @@ pub fn write(text: &mut Text) {
         text.histogram(name, &[], histogram);
     }
     certificates::write(text);
+    let help = "Connections that were closed at once, because too many were open.";
+    text.single("connections_refused_total", "counter", help, CONNECTIONS_REFUSED.get());
     text.family("spans_total", "counter", "Trace spans for the collector, by outcome.");
     for (outcome, count) in [("sent", &SPANS_SENT), ("dropped", &SPANS_DROPPED)] {
         text.sample("spans_total", &[("outcome", outcome)], count.get());
@@ -116,6 +122,7 @@ pub fn write(text: &mut Text) {
             "Watches that read history, because they started in the past or fell behind.",
             &WATCHES_BEHIND,
         ),
+        ("connections", "Open connections of clients and other members.", &CONNECTIONS),
         ("redis_connections", "Connected Redis clients.", &REDIS_CONNECTIONS),
         ("zookeeper_connections", "Connected ZooKeeper clients.", &ZOOKEEPER_CONNECTIONS),
         ("zookeeper_watches", "Watches of ZooKeeper clients.", &ZOOKEEPER_WATCHES),

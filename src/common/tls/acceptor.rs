@@ -14,6 +14,7 @@ use tokio::{net::TcpStream, time::Instant};
 use crate::{
     HTTP,
     error::TlsError,
+    expected::Expected,
     failures::{self, HandshakeFailure, Side},
     group::Group,
     material::Material,
@@ -74,7 +75,19 @@ impl Acceptor {
     /// # Errors
     /// The files are unusable, or the group has no certificate of its own.
     pub fn new(group: Group) -> Result<Self, TlsError> {
-        Ok(Self { renewed: Arc::new(Renewed::new(group, true, config)?), warned: Arc::default(), also: Vec::new() })
+        Renewed::new(group, true, config).map(Self::of)
+    }
+
+    /// Like [`Acceptor::new`], but keeps its certificate if a renewed one isn't as expected.
+    ///
+    /// # Errors
+    /// As for [`Acceptor::new`].
+    pub fn expecting(group: Group, expected: Expected) -> Result<Self, TlsError> {
+        Ok(Self::of(Renewed::new(group, true, config)?.expecting(expected)))
+    }
+
+    fn of(renewed: Renewed<ServerConfig>) -> Self {
+        Self { renewed: Arc::new(renewed), warned: Arc::default(), also: Vec::new() }
     }
 
     /// Also accepts clients that ask for this protocol (ALPN) instead of [`HTTP`].

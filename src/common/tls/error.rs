@@ -47,7 +47,7 @@ pub enum TlsError {
         /// The start of its validity, in UTC.
         at: String,
     },
-    /// The other members would refuse the certificate, since they verify it against the same CAs.
+    /// The other members or the clients would refuse the certificate.
     #[error("the certificate in {file} {why}")]
     Refused {
         /// The certificate's file.

@@ -24,6 +24,13 @@ pub(crate) struct Material {
     pub(crate) expires: Option<UnixTime>,
 }
 
+impl Material {
+    /// This side's own certificate.
+    pub(crate) fn certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.identity.as_ref()?.cert.first()
+    }
+}
+
 impl Group {
     /// Reads the files and checks that they have what [`Acceptor::new`](crate::Acceptor::new) and
     /// [`Connector::new`](crate::Connector::new) need.

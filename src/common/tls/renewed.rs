@@ -10,11 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::{
     details::date,
     error::TlsError,
+    expected::Expected,
     group::{Contents, Group},
     material::{self, Material},
     reasons,
@@ -22,6 +23,8 @@ use crate::{
 
 /// Minimum interval between reloads. Handshakes in between use the last result.
 const RELOAD_PAUSE: Duration = Duration::from_secs(1);
+/// How long a handshake waits for a reload. After that, it uses the previous certificates.
+const RELOAD_PATIENCE: Duration = Duration::from_secs(1);
 /// Interval between reloads while no handshakes trigger any.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 /// A server starts to warn this long before its certificate expires.
@@ -35,12 +38,16 @@ pub(crate) struct Renewed<T> {
     make: fn(&Material) -> Result<T, TlsError>,
     /// Whether this is the server side.
     serves: bool,
+    expected: Option<Expected>,
+    /// Locked during a reload, so that a hung disk holds one thread, and not one more each second.
+    reloading: Arc<tokio::sync::Mutex<()>>,
     state: Mutex<State<T>>,
 }
 
 struct State<T> {
     current: Arc<T>,
     contents: Contents,
+    certificate: Option<CertificateDer<'static>>,
     expires: Option<UnixTime>,
     /// Flaws for which the other side may refuse this side's certificate.
     lacks: Option<Arc<str>>,
@@ -64,6 +71,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
         let state = State {
             current: Arc::new(make(&material)?),
             contents,
+            certificate: material.certificate().cloned(),
             expires: material.expires,
             lacks: lacks(&group, &material, serves),
             checked_at: Instant::now(),
@@ -71,7 +79,12 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             warned: None,
             logged_expiry: false,
         };
-        Ok(Self { group, make, serves, state: Mutex::new(state) })
+        Ok(Self { group, make, serves, expected: None, reloading: Arc::default(), state: Mutex::new(state) })
+    }
+
+    /// Adopts only renewed certificates that are as expected.
+    pub(crate) fn expecting(self, expected: Expected) -> Self {
+        Self { expected: Some(expected), ..self }
     }
 
     pub(crate) fn group(&self) -> &Group {
@@ -90,11 +103,17 @@ impl<T: Send + Sync + 'static> Renewed<T> {
 
     /// Returns the current value. Reloads the files first if a reload is due.
     pub(crate) async fn current(self: &Arc<Self>) -> Arc<T> {
-        if self.is_due() {
+        if self.is_due()
+            && let Ok(reloading) = self.reloading.clone().try_lock_owned()
+        {
             let this = self.clone();
             // Reload on a blocking thread, so that a hung disk doesn't stall the runtime. The
             // reload itself can't fail.
-            let _ = tokio::task::spawn_blocking(move || this.reload()).await;
+            let reloaded = tokio::task::spawn_blocking(move || {
+                this.reload();
+                drop(reloading);
+            });
+            let _ = tokio::time::timeout(RELOAD_PATIENCE, reloaded).await;
         }
         self.now()
     }
@@ -127,13 +146,13 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             Ok(contents) => contents,
             Err(error) => return self.complain(error),
         };
-        let made = material::make(&self.group, &contents);
-        match made.and_then(|material| Ok(((self.make)(&material)?, material))) {
+        match self.successor(&contents).and_then(|material| Ok(((self.make)(&material)?, material))) {
             Ok((made, material)) => {
                 let (expires, lacks) = (material.expires, lacks(&self.group, &material, self.serves));
                 let mut state = self.state.lock();
                 state.current = Arc::new(made);
                 state.contents = contents;
+                state.certificate = material.certificate().cloned();
                 state.expires = expires;
                 state.lacks = lacks;
                 state.broken = None;
@@ -149,6 +168,16 @@ impl<T: Send + Sync + 'static> Renewed<T> {
             }
             Err(error) => self.complain(error),
         }
+    }
+
+    /// Parses new contents. Fails unless they may replace those in use.
+    fn successor(&self, contents: &Contents) -> Result<Material, TlsError> {
+        let material = material::make(&self.group, contents)?;
+        let old = self.state.lock().certificate.clone();
+        if let (Some(expected), Some(old), Some(new)) = (&self.expected, &old, material.certificate()) {
+            expected.check(&self.group, contents, [old, new])?;
+        }
+        Ok(material)
     }
 
     fn complain(&self, error: TlsError) {
@@ -198,7 +227,7 @@ impl<T: Send + Sync + 'static> Renewed<T> {
 /// Finds flaws for which the other side may refuse a usable certificate. A server logs these flaws,
 /// because otherwise they would show up only as errors on some of its clients.
 fn lacks(group: &Group, material: &Material, serves: bool) -> Option<Arc<str>> {
-    let own = material.identity.as_ref()?.cert.first()?;
+    let own = material.certificate()?;
     let lacks = reasons::shortcomings(own, serves)?;
     if serves {
         let file = group.identity.as_ref().map(|(cert, _)| cert.to_string()).unwrap_or_default();

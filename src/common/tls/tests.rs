@@ -333,3 +333,35 @@ async fn an_extra_alpn_protocol_works_only_on_ports_that_enable_it() {
         Err(error) => drop(error),
     }
 }
+
+/// Returns whether a client port adopts the certificate that `renew` writes to `node.pem`.
+fn adopts(files: &Files, host: &str, peers: Option<Group>, renew: impl FnOnce()) -> bool {
+    let own = |material: &crate::material::Material| Ok(material.certificate().cloned());
+    let renewed = Renewed::new(Group { ca: None, ..files.good("node") }, true, own).unwrap();
+    let renewed = renewed.expecting(crate::Expected { host: host.to_owned(), peers });
+    let first = renewed.now();
+    renew();
+    renewed.reload();
+    renewed.now() != first
+}
+
+#[test]
+fn a_client_port_refuses_a_renewal_that_would_lock_its_clients_out() {
+    let (one, two) = (files("one"), files("two"));
+    let renamed = || drop(one.sign("node", &["other.test", "127.0.0.1"], (2020, 4000), &[]));
+    assert!(!adopts(&one, "localhost", None, renamed));
+    assert!(adopts(&one, "127.0.0.1", None, renamed));
+    assert!(adopts(&one, "never.named.test", None, renamed));
+
+    let peers = |name: &str| Some(Group { member: Some("localhost".to_owned()), ..one.good(name) });
+    assert!(!adopts(&one, "127.0.0.1", peers("node"), renamed), "the peer port refuses the same file");
+    assert!(adopts(&one, "127.0.0.1", peers("peer"), renamed), "the peer port has its own file");
+    let foreign = || {
+        two.good("node");
+        for name in ["node.pem", "node.key"] {
+            fs::copy(two.path(name), one.path(name)).unwrap();
+        }
+    };
+    assert!(!adopts(&one, "localhost", peers("node"), foreign));
+    assert!(adopts(&one, "localhost", peers("node"), || drop(one.good("node"))));
+}

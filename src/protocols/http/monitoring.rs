@@ -1,7 +1,7 @@
 //! The read-only monitoring port: `/livez` and `/readyz` for health probes, and `/metrics` in
 //! Prometheus' text format.
 
-use std::{collections::BTreeMap, io, net::SocketAddr};
+use std::collections::BTreeMap;
 
 use axum::{Router, extract::State, http::StatusCode, response::IntoResponse, routing::get};
 use ringfence_consensus::AlarmKind;
@@ -14,22 +14,18 @@ use ringfence_service::{
 };
 use tokio::{net::TcpListener, task::JoinHandle};
 
-/// Opens the port, and serves it until the task is aborted.
-///
-/// # Errors
-/// Fails if the address is in use, may not be bound, or doesn't belong to this machine.
-pub async fn serve(listen: SocketAddr, account: AccountSlot) -> io::Result<JoinHandle<()>> {
-    let listener = TcpListener::bind(listen).await?;
+/// Serves the port until the task is aborted.
+pub fn serve(listener: TcpListener, account: AccountSlot) -> JoinHandle<()> {
     let router = Router::new()
         .route("/livez", get(livez))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .with_state(account);
-    Ok(tokio::spawn(async move {
+    tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, router).await {
             tracing::error!(%error, "the metrics listener has stopped");
         }
-    }))
+    })
 }
 
 /// Succeeds while the process runs. A server that can't continue exits by itself.
@@ -51,7 +47,9 @@ async fn metrics(State(account): State<AccountSlot>) -> impl IntoResponse {
         Some(account) => Members::new(account.clone()).other_statuses().await,
         None => Vec::new(),
     };
-    ([("content-type", "text/plain; version=0.0.4")], text(&status, &lags, &others))
+    let mut process = Text::of_full_names();
+    ringfence_metrics::process::write(&mut process);
+    ([("content-type", "text/plain; version=0.0.4")], text(&status, &lags, &others) + &process.finish())
 }
 
 fn leads(status: &MemberStatus) -> bool {

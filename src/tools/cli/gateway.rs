@@ -114,7 +114,7 @@ async fn bind(option: &str, address: &str) -> Result<(TcpListener, String), Fail
         Failure::io(&format!("{option} {address:?}"), &error)
             .next("give a free port on this machine, such as 127.0.0.1:8080, or 0.0.0.0:8080 for all networks")
     };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let listener = ringfence_listen::bind(address).await.map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
     Ok((listener, bound.to_string()))
 }

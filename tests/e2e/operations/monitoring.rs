@@ -161,8 +161,8 @@ fn families(text: &str) -> BTreeSet<&str> {
 /// tables.
 fn documented() -> BTreeSet<String> {
     let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/monitoring.md")).unwrap();
-    let names = manual.lines().filter_map(|line| line.strip_prefix("| `ringfence_")?.split_once('`'));
-    names.map(|(name, _)| format!("ringfence_{name}")).collect()
+    let names = manual.lines().filter_map(|line| Some(line.strip_prefix("| `")?.split_once('`')?.0));
+    names.filter(|name| name.starts_with("ringfence_") || name.starts_with("process_")).map(str::to_owned).collect()
 }
 
 /// Starts a cluster and runs some load of every kind. Returns the cluster and the leader's metrics.

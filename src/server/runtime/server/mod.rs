@@ -109,7 +109,10 @@ pub struct Server {
 /// here. Raft opens the peer port itself.
 fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
     #[cfg(not(madsim))]
-    let tls = settings.client_tls.as_ref().map(|files| ringfence_tls::Acceptor::new(files.of_client_port()));
+    let tls = settings.client_tls.as_ref().map(|files| {
+        let NodeSettings { client_address, peer_address, peer_tls, .. } = &settings.node;
+        files.for_clients(client_address, peer_tls.as_ref().map(|files| files.of_peer_port(peer_address)))
+    });
     #[cfg(not(madsim))]
     let protocol_tls = tls.transpose()?;
     #[cfg(not(madsim))]
@@ -155,7 +158,11 @@ fn ports(settings: &Settings) -> Result<Vec<Port>, StartError> {
             name: "HTTP",
             key: "metrics_listen",
             address: settings.metrics_listen,
-            serves: Serves::Monitoring(|at, account| Box::pin(ringfence_http::monitoring::serve(at, account))),
+            serves: Serves::Monitoring(|at, account| {
+                Box::pin(
+                    async move { Ok(ringfence_http::monitoring::serve(ringfence_listen::bind(at).await?, account)) },
+                )
+            }),
         },
     ])
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use ringfence_gateway::steps::{Caller, Data, Definition, Metrics, Setback};
 use ringfence_patterns::{Error, Saga, Step, Worker};
-use tokio::net::TcpListener;
 
 use super::{file, spans};
 use crate::args::saga::WorkArgs;
@@ -84,7 +83,7 @@ async fn serve(metrics: &Arc<Metrics>, address: &str) -> Result<String, Failure>
         Failure::io(&format!("--admin {address:?}"), &error)
             .next("give a free port on this machine, such as 127.0.0.1:9464")
     };
-    let listener = TcpListener::bind(address.trim()).await.map_err(failed)?;
+    let listener = ringfence_listen::bind(address.trim()).await.map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
     tokio::spawn(metrics.clone().serve(listener));
     Ok(bound.to_string())

@@ -1,0 +1,244 @@
+//! An accepted connection, which reads and writes alike with and without TLS.
+
+use std::{
+    future::poll_fn,
+    io,
+    pin::Pin,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Context, Poll},
+};
+
+use ringfence_metrics::CONNECTIONS;
+use ringfence_tls::{Accepted, subject};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    net::TcpStream,
+    time::{Sleep, sleep},
+};
+use tonic::transport::server::{Connected, TcpConnectInfo};
+
+use crate::{last_heard::LastHeard, limits::FIRST_BYTE_TIMEOUT, turns::Turns};
+
+/// Counts one connection as open until this guard is dropped.
+pub(crate) struct Counted(Arc<AtomicUsize>);
+
+impl Counted {
+    pub(crate) fn new(open: &Arc<AtomicUsize>) -> Self {
+        open.fetch_add(1, Ordering::Relaxed);
+        CONNECTIONS.add_one();
+        Self(open.clone())
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+        CONNECTIONS.take_one();
+    }
+}
+
+/// The socket, with or without TLS.
+pub(crate) enum Wire {
+    Plain(TcpStream),
+    Tls(Box<Accepted>),
+}
+
+/// Evaluates an expression with either kind of socket.
+macro_rules! on_wire {
+    ($connection:expr, $stream:ident => $do:expr) => {
+        match &mut $connection.wire {
+            Wire::Plain($stream) => $do,
+            Wire::Tls($stream) => $do,
+        }
+    };
+}
+
+/// The name in the client's certificate. Each request on the connection carries this name as an
+/// extension.
+#[derive(Clone, Debug)]
+pub struct CertificateName(pub Arc<str>);
+
+/// An accepted connection, with or without TLS.
+pub struct Connection {
+    wire: Wire,
+    is_link: bool,
+    /// The timeout for the first byte; `None` once that byte has arrived.
+    silence: Option<Pin<Box<Sleep>>>,
+    /// Bytes that were read ahead to detect the protocol. The next read returns them first.
+    ahead: Vec<u8>,
+    /// The time of the last read, tracked only after a caller has asked for it.
+    last_heard: Option<LastHeard>,
+    /// The turns that bound the reads, if the connection takes turns.
+    turns: Option<Turns>,
+    has_written: bool,
+    _counted: Counted,
+}
+
+impl Connection {
+    pub(crate) fn new(wire: Wire, is_link: bool, counted: Counted) -> Self {
+        let silence = Some(Box::pin(sleep(FIRST_BYTE_TIMEOUT)));
+        Self {
+            wire,
+            is_link,
+            silence,
+            ahead: Vec::new(),
+            last_heard: None,
+            turns: None,
+            has_written: false,
+            _counted: counted,
+        }
+    }
+
+    /// Whether this connection is a link rather than HTTP. Always false unless the port was set up
+    /// with `Incoming::sorted`.
+    pub fn is_link(&self) -> bool {
+        self.is_link
+    }
+
+    /// Starts tracking the time of the last read, and returns the tracker.
+    pub fn last_heard(&mut self) -> LastHeard {
+        self.last_heard.get_or_insert_with(LastHeard::now).clone()
+    }
+
+    /// Reads no more in one turn than the turn allows.
+    pub(crate) fn read_in(&mut self, turns: Turns) {
+        self.turns = Some(turns);
+    }
+
+    /// Checks whether the connection begins with these bytes, without consuming them.
+    ///
+    /// # Errors
+    /// The system's error, or a timeout.
+    pub async fn begins_with(&mut self, beginning: &[u8]) -> io::Result<bool> {
+        while self.ahead.len() < beginning.len() && beginning.starts_with(&self.ahead) {
+            let mut next = [0];
+            let mut buffer = ReadBuf::new(&mut next);
+            poll_fn(|context| self.poll_wire(context, &mut buffer)).await?;
+            match buffer.filled() {
+                [] => break,
+                read => self.ahead.extend_from_slice(read),
+            }
+        }
+        Ok(self.ahead.starts_with(beginning))
+    }
+
+    /// Returns the protocol that the TLS handshake negotiated (ALPN), if any.
+    pub fn alpn(&self) -> Option<&[u8]> {
+        match &self.wire {
+            Wire::Plain(_) => None,
+            Wire::Tls(stream) => stream.get_ref().1.alpn_protocol(),
+        }
+    }
+
+    /// Returns the name in the client's certificate, if the client presented a certificate.
+    pub fn certificate_name(&self) -> Option<CertificateName> {
+        let Wire::Tls(stream) = &self.wire else { return None };
+        let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+        subject::name(certificate).map(|name| CertificateName(name.into()))
+    }
+
+    /// The full subject of the client's certificate, if any.
+    pub fn certificate_subject(&self) -> Option<String> {
+        let Wire::Tls(stream) = &self.wire else { return None };
+        subject::whole(stream.get_ref().1.peer_certificates()?.first()?)
+    }
+
+    /// The TCP socket, below any TLS.
+    pub fn tcp(&self) -> &TcpStream {
+        match &self.wire {
+            Wire::Plain(stream) => stream,
+            Wire::Tls(stream) => stream.get_ref().0,
+        }
+    }
+
+    fn poll_wire(&mut self, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.turns.as_ref().is_some_and(|turns| !turns.may_read()) {
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        let before = buffer.filled().len();
+        let read = on_wire!(self, stream => Pin::new(stream).poll_read(context, buffer));
+        if let Some(turns) = &self.turns {
+            turns.has_read(buffer.filled().len() - before);
+        }
+        if let Some(heard) = self.last_heard.as_ref().filter(|_| read.is_ready()) {
+            heard.note();
+        }
+        if let Some(silence) = &mut self.silence {
+            if read.is_ready() {
+                self.silence = None;
+            } else if silence.as_mut().poll(context).is_ready() {
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, "the client sent no data")));
+            }
+        }
+        read
+    }
+}
+
+impl Connected for Connection {
+    type ConnectInfo = TcpConnectInfo;
+
+    fn connect_info(&self) -> TcpConnectInfo {
+        self.tcp().connect_info()
+    }
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.ahead.is_empty() {
+            return self.poll_wire(context, buffer);
+        }
+        let length = self.ahead.len().min(buffer.remaining());
+        buffer.put_slice(&self.ahead[..length]);
+        self.ahead.drain(..length);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.has_written = true;
+        let written = on_wire!(self, stream => Pin::new(stream).poll_write(context, bytes));
+        if let (Some(heard), Poll::Ready(Ok(count))) = (&self.last_heard, &written) {
+            heard.wrote(*count);
+        }
+        written
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        on_wire!(self, stream => Pin::new(stream).poll_write_vectored(context, slices))
+    }
+
+    /// Returns false for a link, because a link writes from a single buffer, and a plain write is
+    /// cheaper for that.
+    ///
+    /// Also returns false before the connection's first write, because `h2` calls this method
+    /// before it writes anything. Told that vectored writes aren't supported, `h2` copies each
+    /// response of up to 1 KiB into one buffer with its trailers, and sends both in one write.
+    fn is_write_vectored(&self) -> bool {
+        let can = match &self.wire {
+            Wire::Plain(stream) => stream.is_write_vectored(),
+            Wire::Tls(stream) => stream.is_write_vectored(),
+        };
+        can && !self.is_link && self.has_written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_wire!(self, stream => Pin::new(stream).poll_flush(context))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_wire!(self, stream => Pin::new(stream).poll_shutdown(context))
+    }
+}
