@@ -9,7 +9,7 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::{JwtError, keys::Key};
+use crate::{error::JwtError, keys::Key};
 
 /// Maximum size of a key file. A larger one must be the wrong file.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -8,6 +8,7 @@
 #![warn(missing_docs)]
 
 mod claims;
+mod error;
 mod key_file;
 mod keys;
 mod secrets;
@@ -15,7 +16,7 @@ mod signatures;
 
 use std::{
     borrow::Cow,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{Arc, Once},
 };
 
@@ -24,13 +25,13 @@ use parking_lot::Mutex;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-pub use crate::claims::LEEWAY;
 use crate::{
     claims::Claims,
     key_file::{KeyFile, Keys},
     keys::Key,
     signatures::PROVIDER,
 };
+pub use crate::{claims::LEEWAY, error::JwtError};
 
 /// The error for a token whose signature matches none of the keys.
 pub const UNKNOWN_KEY: &str = "the token is signed by no key that is known here";
@@ -49,22 +50,6 @@ const ALGORITHMS: [Algorithm; 9] = [
     Algorithm::ES384,
     Algorithm::EdDSA,
 ];
-
-/// The reason why an issuer's settings can't be used.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JwtError {
-    /// The key file is unusable.
-    #[error("{} {why}", .file.display())]
-    Keys {
-        /// The file's path.
-        file: PathBuf,
-        /// The problem, worded to be printed after the path.
-        why: String,
-    },
-    /// This algorithm isn't supported.
-    #[error("{0:?} is not a supported algorithm; use RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 or EdDSA")]
-    Algorithm(String),
-}
 
 /// An issuer whose tokens are accepted.
 pub struct Issuer {

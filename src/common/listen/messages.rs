@@ -1,8 +1,8 @@
 //! Encodes a response stream whose messages may be large.
 //!
 //! tonic encodes a stream into one buffer, which keeps the size of its largest message for as long
-//! as the stream lasts. So a handler passes its messages around tonic, in the response's extensions,
-//! and the transport sends those as the body.
+//! as the stream lasts. So a handler passes its messages around tonic, in the response's
+//! extensions, and the transport sends those as the body.
 
 use std::{sync::Arc, task::Poll};
 

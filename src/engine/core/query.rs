@@ -264,7 +264,8 @@ pub struct ChangeOf<'a> {
     pub before: bool,
 }
 
-/// Checks whether a read of this key at this revision needs a [spill](crate::spill). Answer: `bool`.
+/// Checks whether a read of this key at this revision needs a [spill](crate::spill). Answer:
+/// `bool`.
 #[derive(Clone, Copy, Debug)]
 pub struct IsSpilled<'a>(pub &'a [u8], pub Revision);
 

@@ -24,7 +24,7 @@ use crate::{
     quotas::Bounds,
     trace::{self, Trace, TraceSpan},
     underway::Underway,
-    watch::{Begin, Filter, Mailbox, Watching},
+    watch::{Begin, Filter, Mailbox, Outbox, Watching},
     writes::{Write, random_session_id},
 };
 
@@ -239,6 +239,11 @@ impl Service {
     }
 
     // Watches. Protocols open them through `crate::streams`.
+
+    /// Creates the outbox for one stream of watches, on this member's budget.
+    pub fn outbox(&self) -> Outbox {
+        Outbox::on(&self.member().hub.budget)
+    }
 
     /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
     pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {

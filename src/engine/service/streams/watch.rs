@@ -23,7 +23,7 @@ impl WatchStream {
     /// # Errors
     /// [`ServiceError::Forbidden`], [`ServiceError::Bounded`], or an error of a read.
     pub async fn open(service: &Service, filter: Filter, begin: Begin) -> Result<Self, ServiceError> {
-        Self::open_into(Outbox::new(service), service, filter, begin).await
+        Self::open_into(service.outbox(), service, filter, begin).await
     }
 
     /// Like [`WatchStream::open`], for a stream that has its outbox already.

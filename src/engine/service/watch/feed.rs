@@ -79,8 +79,8 @@ impl Position {
         self.live = live;
     }
 
-    /// Moves the cursor past these changes, which were the oldest in the buffer. Returns whether the
-    /// buffer is now empty.
+    /// Moves the cursor past these changes, which were the oldest in the buffer. Returns whether
+    /// the buffer is now empty.
     pub fn pass(&mut self, changes: &[Arc<Change>]) -> bool {
         for change in changes {
             self.next = change.revision + 1;

@@ -41,7 +41,7 @@ pub struct Hub {
     pub(crate) replica: Arc<Replica>,
     feeds: Mutex<Feeds>,
     pub(super) catch_up: Arc<CatchUp>,
-    pub(super) budget: Arc<Budget>,
+    pub(crate) budget: Arc<Budget>,
     claims: Signals,
     queues: Signals,
     queue_orders: Signals,

@@ -23,8 +23,6 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::Service;
-
 /// The size at which a message ends, unless its first revision or key is larger. Larger messages
 /// are no faster.
 pub const MESSAGE_BYTES: usize = 64 << 10;
@@ -100,18 +98,13 @@ impl Drop for Place {
 }
 
 impl Outbox {
-    /// Creates an empty outbox on this member's budget.
-    pub fn new(service: &Service) -> Self {
-        Self::on(&service.member().hub.budget)
-    }
-
-    pub(super) fn on(budget: &Arc<Budget>) -> Self {
+    pub(crate) fn on(budget: &Arc<Budget>) -> Self {
         let id = budget.ids.fetch_add(1, Ordering::Relaxed);
         Self(Arc::new(Place { id, budget: budget.clone(), content: Arc::default() }))
     }
 
-    /// Sets the function that drops the stream and its message, when the client has stalled. Without
-    /// one, the stream only loses its share: its protocol must then bound its own buffers.
+    /// Sets the function that drops the stream and its message, when the client has stalled.
+    /// Without one, the stream only loses its share: its protocol must then bound its own buffers.
     pub fn on_stall(&self, abort: impl FnOnce() + Send + 'static) {
         self.0.content.lock().abort = Some(Box::new(abort));
     }

@@ -20,8 +20,8 @@ use super::{
 pub enum Step {
     /// The watch has nothing to send now. It is queued in the mailbox when it has work again.
     Idle,
-    /// The history just searched has nothing for this watch. The watch is queued in the mailbox again,
-    /// so that it reads further changes.
+    /// The history just searched has nothing for this watch. The watch is queued in the mailbox
+    /// again, so that it reads further changes.
     Again,
     /// A part of a snapshot of the watched keys.
     Snapshot {

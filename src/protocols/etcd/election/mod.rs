@@ -9,7 +9,7 @@ use ringfence_core::{
     Compare, Delete, KeyVersion, Op, Put, PutClaim, Relation, Revision, SessionId, Span, Target, Txn,
     query::{Range, Select},
 };
-use ringfence_service::{Service, watch::Outbox};
+use ringfence_service::Service;
 use tonic::{Request, Response, Status};
 
 mod observe;
@@ -73,7 +73,7 @@ impl election_server::Election for Frontend {
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Reply<Self::ObserveStream> {
         let service = self.service(&request)?;
         let ends = self.ends(&request);
-        let outbox = Outbox::new(&service);
+        let outbox = service.outbox();
         let observer = Observer::new(service, request.into_inner().name, outbox.clone());
         Ok(counted(until(observer.into_stream(), ends), outbox))
     }

@@ -12,7 +12,7 @@ use futures::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use ringfence_service::{Leaving, watch::Outbox};
+use ringfence_service::Leaving;
 use tonic::{Code, Request, Status, Streaming};
 
 use self::watches::Watches;
@@ -44,7 +44,7 @@ impl watch_server::Watch for Frontend {
         };
         // The stream is polled only when the client can accept a message, and the message is built
         // only then. So a client that doesn't read costs only one message and each watch's buffer.
-        let outbox = Outbox::new(&service);
+        let outbox = service.outbox();
         let watches = Watches::new(service, request.into_inner().boxed(), outbox.clone());
         let responses = stream::unfold(watches, |mut watches| async { Some((watches.next().await?, watches)) });
         Ok(counted(until(responses.boxed(), ends), outbox))

@@ -14,13 +14,11 @@ use bytes::Bytes;
 use http::Response;
 use http_body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
-use ringfence_listen::{http::Answer, messages::Messages};
+use ringfence_listen::{http::Answer, limits::PIECE_BYTES, messages::Messages};
 use ringfence_service::{reader::AnswerPermit, watch::Outbox};
 use tokio::{task::JoinSet, time::sleep};
 use tonic::{Status, body::Body};
 
-/// The size of the pieces in which a response is passed to the connection.
-const PIECE_BYTES: usize = 32 << 10;
 /// How long a client may read nothing of a large response before the response is aborted.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -154,7 +152,7 @@ mod tests {
 
     use super::*;
 
-    const BYTES: usize = 3 * PIECE_BYTES + 1;
+    const BYTES: usize = 12 * PIECE_BYTES + 1;
 
     /// A body that is sent whole, in one frame.
     struct Whole(Option<Bytes>);

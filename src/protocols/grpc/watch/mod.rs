@@ -61,7 +61,7 @@ impl watch_server::Watch for Frontend {
     type WatchStream = Responses;
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Responses> {
-        let outbox = Outbox::new(&self.service);
+        let outbox = self.service.outbox();
         let mut response = messages::respond(self.respond(request.into_inner().boxed(), WHOLE, outbox.clone()));
         response.extensions_mut().insert(outbox);
         Ok(response)
@@ -88,7 +88,7 @@ impl Frontend {
             // link.
             silence_max: None,
         };
-        let (outbox, (on_stall, stalled)) = (Outbox::new(&self.service), oneshot::channel::<()>());
+        let (outbox, (on_stall, stalled)) = (self.service.outbox(), oneshot::channel::<()>());
         outbox.on_stall(move || drop(on_stall));
         let written = outbox.clone();
         let wire = InspectWriter::new(wire, move |_| written.moved());

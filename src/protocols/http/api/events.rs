@@ -25,7 +25,7 @@ use ringfence_core::{Change, EventKind, Refusal, Span, query::Stats};
 use ringfence_service::{
     Freshness,
     streams::WatchStream,
-    watch::{Begin, Filter, Outbox, Step},
+    watch::{Begin, Filter, Step},
 };
 use serde::Serialize;
 use tokio::time::Instant;
@@ -98,7 +98,7 @@ async fn open(ask: Ask, span: Span, mut begin: Begin, mut sent: usize) -> Answer
         ask.service.fresh(Freshness::Linearizable).await?;
     }
     let filter = Filter { span, no_put: false, no_delete: false, prev_kv: ask.params.flag(&PREV) };
-    let outbox = Outbox::new(&ask.service);
+    let outbox = ask.service.outbox();
     let watch = WatchStream::open_into(outbox.clone(), &ask.service, filter, begin).await?;
     let first = match begin {
         Begin::Next => (watch.watching.next_revision() - 1).to_string(),
