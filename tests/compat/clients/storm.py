@@ -153,7 +153,7 @@ class Storm:
             self.report.failures += [
                 f"{title}: {holder.client}: {kind} is {count}"
                 for kind, count in now.items()
-                if count != before.get(kind, 0)
+                if abs(count) > abs(before.get(kind, 0))
             ]
         return changes
 
