@@ -44,10 +44,14 @@ impl Imports {
         Self(imports.collect())
     }
 
+    /// Returns every import, as the importing file and the imported one.
+    pub fn all(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)))
+    }
+
     /// Returns every import that is part of a cycle.
     pub fn circles(&self) -> Vec<(String, String)> {
-        let imports = self.0.iter().flat_map(|(from, all)| all.iter().map(move |to| (from, to)));
-        imports.filter(|(from, to)| self.reaches(to, from)).map(|(from, to)| (from.clone(), to.clone())).collect()
+        self.all().filter(|(from, to)| self.reaches(to, from)).map(|(from, to)| (from.clone(), to.clone())).collect()
     }
 
     fn reaches(&self, from: &str, to: &str) -> bool {

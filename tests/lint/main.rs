@@ -8,6 +8,7 @@ mod crates;
 mod cycles;
 mod imports;
 mod measure;
+mod rooms;
 mod tree;
 
 use tree::{Source, root, sources};
@@ -64,7 +65,8 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
 const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "src/common/base2histogram/", "tests/power/", "tests/lint"];
 /// The paths that may name sled: the log engine, and its crash tests, which open the database
 /// directly.
-const KNOWS_SLED: &[&str] = &["src/engine/raft/engine/sled.rs", "src/engine/raft/engine/sled_tests.rs", "tests/lint"];
+const KNOWS_SLED: &[&str] =
+    &["src/engine/raft/storage/backends/sled.rs", "src/engine/raft/storage/backends/sled_tests.rs", "tests/lint"];
 
 #[test]
 fn no_file_is_too_long() {
@@ -146,6 +148,14 @@ fn files_import_in_no_circle() {
 }
 
 #[test]
+fn rooms_are_small_and_import_downwards() {
+    none_of(
+        rooms::violations(&sources()),
+        "A crate's first page lists its rooms, from the top; see docs/architecture.md.",
+    );
+}
+
+#[test]
 fn comments_are_plain() {
     none_of(
         comments::violations(&sources()),
@@ -223,7 +233,10 @@ fn forbidden_crates_selects_and_clocks_are_found() {
     let openraft = "use openraft::Config;\n";
     assert_eq!(naming(&of("src/engine/service/reader/mod.rs", openraft), &["openraft"], KNOWS_OPENRAFT).len(), 1);
     assert_eq!(naming(&of("src/engine/raft/node/mod.rs", openraft), &["openraft"], KNOWS_OPENRAFT), [""; 0]);
-    assert_eq!(naming(&of("src/engine/raft/engine/disk.rs", "use sled::Db;\n"), &["sled"], KNOWS_SLED).len(), 1);
+    assert_eq!(
+        naming(&of("src/engine/raft/storage/backends/disk.rs", "use sled::Db;\n"), &["sled"], KNOWS_SLED).len(),
+        1
+    );
     let select = |first: &str| of("src/engine/service/reader/mod.rs", &format!("tokio::select! {{\n    {first}\n}}\n"));
     assert_eq!(drawn_selects(&select("() = one => {}")).len(), 1);
     assert_eq!(drawn_selects(&select("biased;")), [""; 0]);

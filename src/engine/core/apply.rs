@@ -8,7 +8,7 @@ use crate::levels::{LEVEL_ETCD, LEVEL_INSTANCE};
 use crate::limits;
 use crate::outcome::{Outcome, Reply};
 use crate::refusal::Refusal;
-use crate::retry::FirstReply;
+use crate::sessions::retry::FirstReply;
 use crate::state::State;
 use crate::step::{Step, tag};
 

@@ -6,12 +6,12 @@
 use bytes::Bytes;
 
 use crate::access::{AccessChange, Caller};
-pub use crate::calls::{ATTEMPT_DRAWN, CallClaims};
-use crate::selection::Range;
+pub use crate::claims::calls::{ATTEMPT_DRAWN, CallClaims};
+use crate::keyspace::selection::Range;
 use crate::tree::command::Tree;
 
 pub use crate::ids::{Revision, SessionId, Token};
-pub use crate::selection::Span;
+pub use crate::keyspace::selection::Span;
 
 /// One log entry: a timestamp, and requests that are applied in order.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -241,7 +241,8 @@ pub struct Claim {
     /// from a delayed request. Numbers at or above [`ATTEMPT_DRAWN`] are random, and always replace
     /// the stored number.
     pub attempt: u64,
-    /// The id of the [call](crate::calls), from level 5 on; otherwise 0. The service sets it.
+    /// The id of the [call](crate::claims::calls), from level 5 on; otherwise 0. The service sets
+    /// it.
     pub call: u64,
     /// If the lock isn't free, refuse with [`crate::Refusal::LockHeld`] instead of joining the
     /// queue.

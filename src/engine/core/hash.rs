@@ -6,7 +6,7 @@
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::access::{AccessChange, Rights, Role, Rule, User};
-use crate::calls::CallClaims;
+use crate::claims::calls::CallClaims;
 use crate::command::{
     Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, SessionId, SessionKind,
     SetEnd, Span, Target, Txn, Which,

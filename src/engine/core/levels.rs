@@ -14,7 +14,7 @@
 use crate::command::{
     Command, Compare, Delete, Op, OpenSession, Put, PutClaim, PutEnd, Request, SessionKind, Span, Target, Txn,
 };
-use crate::selection::{Filter, Range, Select, Sort};
+use crate::keyspace::selection::{Filter, Range, Select, Sort};
 use crate::tree::acl::Identity;
 use crate::tree::command::{Lifetime, Tree, TreeOp};
 

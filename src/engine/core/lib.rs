@@ -30,74 +30,66 @@
 //! 1. [`Command::check`] refuses commands that no state could accept. The receiving member runs
 //!    this check to keep such commands out of the log. `apply` repeats the check, since a log may
 //!    contain anything.
-//! 2. `step` advances the clock, and `expiry` ends the sessions and keys that are due.
-//! 3. `admission` refuses a request if the access rules have changed since it was authorized, or if
-//!    it arrives out of order on its connection. If the session's `retry` table shows that the
-//!    request has already run, the original reply is returned.
-//! 4. A transaction is planned, then executed (`transaction`). A claim joins its queue (`claims`,
-//!    `queues`). Every change to keys creates the next revision in the `keyspace`.
+//! 2. `step` advances the clock, and `sessions/expiry` ends the sessions and keys that are due.
+//! 3. `preconditions` refuses a request if the access rules have changed since it was authorized,
+//!    or if it arrives out of order on its connection. If `sessions/retry` shows that the request
+//!    has already run, the original reply is returned.
+//! 4. `apply` passes the command to its room. Every change to keys creates the next revision.
 //! 5. `step` collects replies, changes and grants for the [`Outcome`], and adds every effect to the
 //!    running hash (`hash`).
 //!
-//! The maps are persistent data structures, so cloning a state is cheap. A snapshot is written from
-//! a clone while further entries are applied (`snapshot`). A snapshot is fully validated when it is
-//! read back (`restore`). Replaced values may be moved from memory to files ([`spill`]), which only
-//! the keyspace's `History` knows about. Each file lists its invariants at the top, and
-//! [`State::verify_invariants`] checks every invariant.
+//! Each folder is a *room*, and imports only from the rooms below it. All share the files beside
+//! this one, such as [`command`], [`outcome`], [`query`] and [`limits`]: read those first.
 //!
-//! Read in this order: [`command`], [`outcome`], [`refusal`], [`query`], [`limits`]; `state`,
-//! `apply`, `step`, `admission`; `keyspace`, `transaction`, `range`; `sessions`, `retry`,
-//! `lifecycle`, `expiry`, [`levels`], [`access`]; `queues`, `claims`, [`calls`], `withdrawal`;
-//! `ends`, [`tree`]; `snapshot`, `restore`, [`backup`], [`spill`]. The scripts in `testscripts/`
-//! show the behaviour by example.
+//! | Room | Job |
+//! |---|---|
+//! | [`snapshot`] | Writes the state as records, and validates and restores them |
+//! | `transaction` | Plans a transaction, then runs it in one revision |
+//! | `reads` | Answers queries |
+//! | [`access`] | Keeps users, roles and their rules |
+//! | [`tree`] | Keeps the nodes of hierarchical protocols |
+//! | `claims` | Queues claims, and grants them |
+//! | `sessions` | Opens, renews and ends sessions |
+//! | `keyspace` | Keeps the versions of each key, in memory and in files |
+//!
+//! The maps are persistent data structures, so cloning a state is cheap. A snapshot is written from
+//! a clone while further entries are applied. Each file lists its invariants at the top, and
+//! [`State::verify_invariants`] checks them all. The scripts in `testscripts/` show the behaviour
+//! by example.
 
 pub mod access;
-mod admission;
-mod answers;
 mod apply;
-pub mod backup;
-pub mod calls;
 mod check;
 mod check_command;
-mod claim_keys;
 mod claims;
 pub mod command;
-mod ends;
-mod expiry;
-mod export;
 mod hash;
 mod ids;
-pub mod inspect;
 mod keyspace;
 pub mod levels;
-mod lifecycle;
 pub mod limits;
 #[cfg(madsim)]
 mod mistakes;
 pub mod outcome;
+mod preconditions;
 pub mod query;
-mod queues;
-mod range;
+mod reads;
 pub mod refusal;
-mod restore;
-mod retry;
-mod selection;
 mod sessions;
 pub mod snapshot;
-mod span;
-pub mod spill;
 pub mod state;
 mod step;
 mod transaction;
 pub mod tree;
-mod verify;
-mod version;
-mod withdrawal;
 
 pub use access::Caller;
+pub use claims::calls;
 pub use command::*;
-pub use export::KeysByRevision;
+pub use keyspace::spill;
+pub use keyspace::version::KeyVersion;
 pub use outcome::*;
+pub use reads::inspect;
 pub use refusal::Refusal;
+pub use snapshot::backup;
+pub use snapshot::export::KeysByRevision;
 pub use state::State;
-pub use version::KeyVersion;

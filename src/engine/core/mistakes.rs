@@ -9,12 +9,12 @@ use bytes::Bytes;
 use imbl::OrdSet;
 use ringfence_probes::{Bug, hit, marks, on};
 
+use crate::claims::queues::{Queue, Queues};
 use crate::command::{SessionId, Token, Which};
 use crate::ids::Revision;
 use crate::keyspace::Keyspace;
 use crate::limits::TTL_MS_MIN;
 use crate::query::Range;
-use crate::queues::{Queue, Queues};
 
 /// Drops all these records if the bug is switched on.
 pub(crate) fn forgotten<T>(bug: Bug, records: impl Iterator<Item = T>) -> impl Iterator<Item = T> {

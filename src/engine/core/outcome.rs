@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use crate::command::{Mode, Revision, SessionId, Token};
 use crate::keyspace::packed::PackedVersion;
+use crate::keyspace::version::KeyVersion;
 use crate::refusal::Refusal;
 use crate::tree::acl::NodeChange;
 use crate::tree::command::TreeReply;
-use crate::version::KeyVersion;
 
 /// The result of one [`crate::Entry`].
 #[derive(Clone, Debug, Default)]

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::command::{Request, Revision, SessionId, SessionKind, Span, Token, Txn};
+use crate::keyspace::version::KeyVersion;
 use crate::outcome::{Change, ClaimView};
 use crate::refusal::Refusal;
 use crate::state::State;
-use crate::version::KeyVersion;
 
+pub use crate::keyspace::selection::{Filter, Range, Select, Sort};
 pub use crate::outcome::RangeAnswer;
-pub use crate::selection::{Filter, Range, Select, Sort};
 pub use crate::state::Query;
 
 /// Runs two queries against the same state.
@@ -264,8 +264,8 @@ pub struct ChangeOf<'a> {
     pub before: bool,
 }
 
-/// Checks whether a read of this key at this revision needs a [spill](crate::spill). Answer:
-/// `bool`.
+/// Checks whether a read of this key at this revision needs a [spill](crate::keyspace::spill).
+/// Answer: `bool`.
 #[derive(Clone, Copy, Debug)]
 pub struct IsSpilled<'a>(pub &'a [u8], pub Revision);
 
@@ -338,7 +338,8 @@ pub struct StatsAnswer {
     /// The total size of keys and values in all versions, in bytes.
     pub bytes: u64,
     /// Approximate size of the history after the compacted revision, in bytes. It includes
-    /// [spilled](crate::spill) versions, and counts live versions as if they had been overwritten.
+    /// [spilled](crate::keyspace::spill) versions, and counts live versions as if they had been
+    /// overwritten.
     pub history_bytes: u64,
     /// Running hash over everything applied.
     pub hash: u64,

@@ -9,12 +9,12 @@
 //! - A session's key list holds exactly the keys that are bound to that session.
 
 use crate::access::Rules;
-use crate::ends::Ends;
+use crate::claims::queues::Queues;
 use crate::keyspace::Keyspace;
-use crate::queues::Queues;
+use crate::keyspace::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use crate::refusal::Refusal;
 use crate::sessions::Sessions;
-use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
+use crate::sessions::ends::Ends;
 use crate::tree::records::Records;
 
 /// The replicated state. Cloning is cheap: the maps share structure.

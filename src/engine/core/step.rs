@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::claim_keys::split_claim_key;
+use crate::claims::keys::split_claim_key;
 use crate::command::{Revision, SessionId, Token};
 use crate::hash::Digest;
 use crate::keyspace::{Draft, KeyWrite, PackedVersion};

@@ -7,7 +7,7 @@ use openraft::ServerState;
 use openraft_rt::WatchReceiver;
 
 use crate::{
-    state_machine::StateMachine,
+    storage::state_machine::StateMachine,
     types::{StoredMembership, TypeConfig},
 };
 

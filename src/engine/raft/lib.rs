@@ -1,77 +1,54 @@
 //! The Raft layer: the log on disk, the snapshots, and the network between members. The rest of the
 //! server uses only [`Node`] and a few related types, and never openraft's types.
 //!
-//! Read [`node`](Node) first, then `state_machine`, `log_store` with its [`engine`]s, `snapshots`,
-//! and `network`. `types` chooses the concrete types for openraft's generics. [`codec`] defines the
-//! formats on disk and on the wire. `runtime` and `watch` provide openraft's async runtime, both in
-//! production and in simulation.
+//! Each folder is a *room*, and imports only from the rooms below it:
+//!
+//! | Room | Job |
+//! |---|---|
+//! | `node` | Starts and stops a member, and implements the service's interface |
+//! | `offline` | Checks, restores and readdresses a stopped member's data |
+//! | `peer_port` | Answers the other members |
+//! | `replication` | Sends openraft's votes, heartbeats, entries and snapshots |
+//! | `membership` | Founds a cluster, and decides whether this member may take part in it |
+//! | `leadership` | Decides whether this member may stand, and whether a leader stays |
+//! | `admin` | Adds and removes members, and transfers leadership |
+//! | `network` | Keeps the connections to the other members, and calls them |
+//! | `storage` | Keeps the log and the snapshots, and applies entries to the replica |
+//! | `runtime` | Gives openraft its tasks, timers and channels, also in the simulation |
+//!
+//! All rooms share the files beside this one. [`types`] chooses the types for openraft's generics,
+//! and [`codec`] defines the formats on disk and on the wire.
 
-mod abdication;
 mod admin;
 mod alarms;
-mod bulky;
-#[cfg(not(madsim))]
-pub mod check;
 pub mod codec;
-mod comparison;
-pub mod disk;
-mod eligibility;
-pub mod engine;
 mod errors;
 mod failure;
-mod founding;
-pub mod free_space;
-#[cfg(not(madsim))]
-pub mod fuzzing;
-mod growth;
 mod handle;
-mod identity;
-mod log_store;
+mod leadership;
 mod majority;
-#[cfg(madsim)]
-mod mistakes;
+mod membership;
 mod network;
-mod newcomer;
 mod node;
+mod offline;
 #[cfg(madsim)]
 mod one_step;
-mod participation;
 mod payload;
-mod preference;
-mod promotion;
-mod quorum;
-#[cfg(madsim)]
-pub mod read_log;
-#[cfg(not(madsim))]
-pub mod readdress;
-mod readmission;
-#[cfg(not(madsim))]
-pub mod reclaim;
-mod replaced;
-#[cfg(not(madsim))]
-pub mod restore;
-pub mod restored;
+mod peer_port;
+mod replication;
 mod runtime;
 mod settings;
-mod snapshots;
-mod stall;
-mod standstill;
-mod state_machine;
-mod successor;
-mod transfers;
+mod storage;
 pub mod types;
-mod unsafe_founding;
-mod upkeep;
-mod watch;
 
-pub use engine::memory::MemoryDisk;
 pub use errors::{BootstrapError, StartError};
 pub use failure::{Ending, Failure};
-pub use growth::Scaling;
-pub use log_store::LogStore;
 pub use node::Node;
 pub use settings::{DataPlace, NodeSettings};
-pub use snapshots::Snapshots;
+pub use storage::backends::memory::MemoryDisk;
+pub use storage::growth::Scaling;
+pub use storage::log_store::LogStore;
+pub use storage::snapshots::Snapshots;
 
 #[cfg(all(test, not(madsim)))]
 mod tests;
@@ -80,3 +57,19 @@ mod tests;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use fuzzing as inlets;
+pub use membership::restored;
+#[cfg(not(madsim))]
+pub use node::reclaim;
+#[cfg(not(madsim))]
+pub use offline::check;
+#[cfg(not(madsim))]
+pub use offline::fuzzing;
+#[cfg(madsim)]
+pub use offline::read_log;
+#[cfg(not(madsim))]
+pub use offline::readdress;
+#[cfg(not(madsim))]
+pub use offline::restore;
+pub use storage::backends as engine;
+pub use storage::disk;
+pub use storage::free_space;

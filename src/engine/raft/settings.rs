@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration}
 use openraft::{Config, SnapshotPolicy};
 use ringfence_listen::TlsFiles;
 
-use super::{StartError, engine::memory::MemoryDisk, growth::Scaling};
+use super::StartError;
+use crate::storage::{backends::memory::MemoryDisk, growth::Scaling};
 
 /// The longest that a snapshot may take to reach a member. A transfer that stalls ends much sooner.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -137,21 +138,21 @@ impl NodeSettings {
             election_timeout_max: self.election_timeout_ms_max,
             install_snapshot_timeout: u64::try_from(SNAPSHOT_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             max_payload_entries: REPLICATE_ENTRIES_MAX,
-            // openraft's limit is fixed, so only `upkeep` can follow one that grows.
+            // openraft's limit is fixed, so only `purging` can follow one that grows.
             snapshot_policy: match self.snapshot_scaling.entries {
                 true => SnapshotPolicy::Never,
                 false => SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             },
-            // Turn off openraft's own purging, so that only `upkeep` purges. Otherwise openraft
-            // might try to purge up to a lower index than `upkeep` already has, and openraft treats
-            // that as a bug.
+            // Turn off openraft's own purging, so that only `purging` purges. Otherwise openraft
+            // might try to purge up to a lower index than `purging` already has, and openraft
+            // treats that as a bug.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),
             // A leader that restarts must win a new election, like any other member.
             enable_leader_restore: Some(false),
             // If a follower has lost entries, the leader sends them again instead of stopping.
-            // `network::client` raises an alarm about the loss.
+            // `replication::client` raises an alarm about the loss.
             allow_log_reversion: Some(true),
             ..Config::default()
         };

@@ -10,12 +10,11 @@ use ringfence_proto::peer::Report;
 use ringfence_proto::v1;
 
 #[cfg(not(madsim))]
-use crate::history::History;
+use crate::observe::timeline::History;
 use crate::{
-    account::AccountSlot,
-    proposer::{Proposer, WriteError},
+    cluster::status::AccountSlot,
+    proposer::{Proposer, WriteError, withdrawals::disarm_unsafe_withdrawals},
     reader::{ReadError, Reader},
-    withdrawals::disarm_unsafe_withdrawals,
 };
 
 /// Handles requests from the peer port by passing them to this member's proposer and reader.

@@ -5,19 +5,22 @@
 //! rejection of a request, and is the same on every member. An *error* is a failure on this member
 //! alone, and says whether the request may have been applied.
 //!
-//! **Layers.** Each layer in this list imports only from the layers after it.
+//! **Rooms.** Each folder imports only from the folders below it. All share the files beside this
+//! one, such as [`member`], which holds the parts that serve every caller.
 //!
-//! - [`streams`], `access` and [`members`] serve one caller's requests about watches, held locks,
-//!   users and members.
-//! - `attached` serves renewals and reads for sessions that belong to a connection.
-//! - `access`, `session_pool` and `fresh_clock` give the Redis protocol its logins, request
-//!   ids and current time.
-//! - `write_path` runs the steps of every write: count → check → admit → propose → retry → audit.
-//! - [`service`] defines the calls that a caller can make, and runs the steps of a read.
-//! - [`authorization`], [`quotas`], [`audit`], `identity` and `waiting` each implement one step of
-//!   a request.
-//! - [`member`] holds the components that all callers share.
-//! - [`proposer`], [`reader`] and [`watch`] implement the write, read and watch paths.
+//! | Room | Job |
+//! |---|---|
+//! | `observe` | Shows operators the cluster's timeline, load and longest waits |
+//! | `cluster` | Reports members' statuses and readiness, and raises the feature level |
+//! | [`streams`] | Serves long-lived calls: watches, observers and claims held by a connection |
+//! | `locks` | Claims a name, and waits for the grant |
+//! | `calls` | Defines [`Service`], and runs the steps of a caller's reads and writes |
+//! | `access` | Identifies a caller, checks its rights and quotas, and audits it |
+//! | [`watch`] | Delivers applied changes to watches and lock waiters |
+//! | [`reader`] | Waits until the replica is fresh enough for a read |
+//! | [`proposer`] | Carries a write from any member to the leader's log |
+//! | [`limits`] | Bounds time, queues and memory |
+//! | `telemetry` | Traces requests, and logs slow ones |
 //!
 //! **A write.** A protocol gives a command to [`Service::write`], and the proposer puts the command
 //! into a batch. A follower forwards the batch to the leader. The leader stamps the batch with the
@@ -31,84 +34,65 @@
 //!
 //! **Invariants.** A write is resent only if it certainly wasn't applied, or if it is idempotent.
 //! An answer's header has the revision of the state that the answer was read from.
-//!
-//! [`levels`], [`spilling`] and [`state_bound`] run in the background. So does `history`, which
-//! operators read through the `visible` module.
 
 mod access;
-pub mod account;
-pub mod alarms;
-mod attached;
-pub mod audit;
-pub mod authorization;
+mod calls;
+mod cluster;
 pub mod errors;
 pub mod forwarded;
-mod fresh_clock;
 pub mod headers;
-#[cfg(not(madsim))]
-pub mod history;
-pub mod holding;
-#[cfg(not(madsim))]
-pub mod identity;
-pub mod issuer;
-#[cfg(not(madsim))]
-mod keyset;
-pub mod large;
-#[cfg(test)]
-mod level_tests;
-pub mod levels;
 pub mod limits;
-pub mod longest_waits;
+mod locks;
 pub mod member;
-pub mod members;
-mod memory;
-#[cfg(madsim)]
-mod mistakes;
-mod pace;
+mod observe;
 pub mod proposer;
-pub mod quotas;
-#[cfg(not(madsim))]
-mod reachability;
 pub mod reader;
-pub mod readiness;
-pub mod rescue;
-pub mod service;
-mod session_pool;
-#[cfg(not(madsim))]
-mod slow;
-pub mod spilling;
-pub mod state_bound;
 pub mod streams;
-pub mod trace;
-pub mod underway;
-pub mod upkeep;
-mod usage;
-#[cfg(not(madsim))]
-pub mod visible;
-mod waiting;
-#[cfg(test)]
-mod waiting_tests;
+mod telemetry;
 pub mod watch;
-mod withdrawals;
-mod write_path;
-pub mod writes;
 
-pub use access::Standing;
-pub use audit::AuditLog;
+pub use access::audit::AuditLog;
+pub use access::issuer::JwtSettings;
+pub use calls::fresh_clock::FreshClock;
+pub use calls::service::{Callers, Freshness, Service};
+pub use calls::session_pool::SessionPool;
+pub use calls::users::Standing;
+pub use calls::write_effect::Underway;
+pub use calls::write_path::InOrder;
 pub use errors::ServiceError;
-pub use fresh_clock::FreshClock;
 pub use headers::{Header, Headers};
-pub use issuer::JwtSettings;
+pub use locks::Until;
 pub use member::{Leaving, Member};
 pub use proposer::Interest;
 /// Exported for protocols that have their own metrics.
 pub use ringfence_metrics as metrics;
-pub use service::{Callers, Freshness, Service};
-pub use session_pool::SessionPool;
-pub use underway::Underway;
-pub use waiting::Until;
-pub use write_path::InOrder;
 
 // Aliases for the modules' former names, which released programs import.
+pub use access::audit;
+pub use access::authorization;
+#[cfg(not(madsim))]
+pub use access::identity;
+pub use access::issuer;
+pub use access::quotas;
+pub use calls::large;
+pub use calls::service;
+pub use calls::write_effect as underway;
+pub use calls::writes;
+pub use cluster::alarms;
+pub use cluster::levels;
+pub use cluster::members;
+pub use cluster::readiness;
+pub use cluster::rescue;
+pub use cluster::status as account;
+pub use limits::history_files as spilling;
+pub use limits::state_bound;
+#[cfg(not(madsim))]
+pub use observe::caller_view as visible;
+pub use observe::hold_times as holding;
+pub use observe::longest_waits;
+#[cfg(not(madsim))]
+pub use observe::timeline as history;
+pub use proposer::queueing::lock_writes as upkeep;
+pub use telemetry::trace;
 #[doc(hidden)]
 pub use {authorization as gate, quotas as bounds};

@@ -6,14 +6,13 @@ use ringfence_core::{Refusal, Request, levels::LEVEL_NEWEST};
 use ringfence_replica::{Replica, Stopping};
 
 #[cfg(not(madsim))]
-use crate::history::History;
+use crate::observe::timeline::History;
 use crate::{
     errors::ServiceError,
     headers::Headers,
-    proposer::Proposer,
+    proposer::{Proposer, withdrawals::Withdrawals},
     reader::{QuorumContact, ReadError, Reader},
     watch::Hub,
-    withdrawals::Withdrawals,
 };
 
 /// The components of this member that all callers share.

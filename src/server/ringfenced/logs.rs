@@ -29,7 +29,6 @@ const PARTS: &[(&str, &str)] = &[
     ("open_files", "ringfence_listen::open_files"),
     ("proposer", "ringfence_service::proposer"),
     ("raft", "ringfence_raft"),
-    ("raft::standing", "ringfence_raft::participation"),
     ("reader", "ringfence_service::reader"),
     ("readiness", "ringfence_service::readiness"),
     ("replica", "ringfence_replica"),
@@ -41,8 +40,25 @@ const PARTS: &[(&str, &str)] = &[
     ("watch", "ringfence_service::watch"),
 ];
 
-/// Log targets from earlier releases, each with its current name.
-const RENAMED: &[(&str, &str)] = &[("ringfence_raft::standing", "ringfence_raft::participation")];
+/// Modules whose log targets have another last name than in earlier releases.
+const RENAMED: &[(&str, &str)] = &[
+    ("ringfence_raft::engine", "ringfence_raft::storage::backends"),
+    ("ringfence_raft::network", "ringfence_raft::peer_port"),
+    ("ringfence_raft::network", "ringfence_raft::replication"),
+    ("ringfence_raft::network::admission", "ringfence_raft::membership::sender_check"),
+    ("ringfence_raft::standing", "ringfence_raft::membership::participation"),
+    ("ringfence_raft::upkeep", "ringfence_raft::node::purging"),
+    ("ringfence_service::account", "ringfence_service::cluster::status"),
+    ("ringfence_service::history", "ringfence_service::observe::timeline"),
+    ("ringfence_service::spilling", "ringfence_service::limits::history_files"),
+    ("ringfence_service::waiting", "ringfence_service::locks"),
+];
+
+/// The folders that a directive may leave out between a crate and its module.
+const ROOMS: &[(&str, &[&str])] = &[
+    ("ringfence_raft", &["admin", "leadership", "membership", "network", "node", "offline", "storage"]),
+    ("ringfence_service", &["access", "calls", "cluster", "limits", "observe", "proposer", "telemetry"]),
+];
 
 /// Starts logging. Returns the trace exporter, if traces are configured. Call it once.
 pub fn start(settings: &Settings) -> Option<Collector> {
@@ -82,13 +98,24 @@ fn expand(given: &Targets) -> Targets {
     let meant = given.iter().flat_map(|(target, level)| {
         PARTS.iter().filter_map(move |(part, place)| Some((target_for(target, part, place)?, level)))
     });
-    let own = given.iter().map(|(target, level)| {
-        let renamed = RENAMED.iter().find(|(released, _)| *released == target);
-        (renamed.map_or(target, |(_, today)| today).to_owned(), level)
-    });
+    let own = given.iter().map(|(target, level)| (target.to_owned(), level));
+    let named = meant.chain(own).flat_map(|(target, level)| aliases(target).into_iter().map(move |one| (one, level)));
     // Trace spans are logged only if a directive names their target.
-    let all = Targets::new().with_target(SPANS, LevelFilter::OFF).with_targets(meant.chain(own));
+    let all = Targets::new().with_target(SPANS, LevelFilter::OFF).with_targets(named);
     given.default_level().map_or(all.clone(), |level| all.with_default(level))
+}
+
+/// Returns `target`, and the targets of today that it may stand for.
+fn aliases(target: String) -> Vec<String> {
+    let inside = |module: &str| target.strip_prefix(module).filter(|rest| rest.is_empty() || rest.starts_with("::"));
+    let mut all: Vec<_> = RENAMED.iter().filter_map(|(then, now)| Some(format!("{now}{}", inside(then)?))).collect();
+    for (name, rooms) in ROOMS {
+        if let Some(module) = inside(name).filter(|module| !module.is_empty()) {
+            all.extend(rooms.iter().map(|room| format!("{name}::{room}{module}")));
+        }
+    }
+    all.push(target);
+    all
 }
 
 /// Translates a directive's `target` for one entry of `PARTS`. Returns `None` if the directive
@@ -153,6 +180,21 @@ mod tests {
         assert!(logs("warn,ringfence_server::proposer=debug", "ringfence_service::proposer::leader", Level::DEBUG));
         assert!(logs("warn,ringfence_server::api=debug", "ringfence_grpc::watch", Level::DEBUG));
         assert!(logs("warn,ringfence_server::serving=debug", "ringfence_listen::http", Level::DEBUG));
+    }
+
+    #[test]
+    fn the_targets_of_earlier_releases_select_their_modules() {
+        for (given, today) in [
+            ("ringfence_raft::founding", "ringfence_raft::membership::founding"),
+            ("ringfence_raft::engine::sled", "ringfence_raft::storage::backends::sled"),
+            ("ringfence_raft::network::client", "ringfence_raft::replication::client"),
+            ("ringfence_server::raft::standing", "ringfence_raft::membership::participation"),
+            ("ringfence_server::readiness", "ringfence_service::cluster::readiness"),
+            ("ringfence_server::spilling", "ringfence_service::limits::history_files"),
+        ] {
+            assert!(logs(&format!("warn,{given}=debug"), today, Level::DEBUG), "{given}");
+            assert!(!logs(&format!("warn,{given}=debug"), "ringfence_raft::node", Level::DEBUG), "{given}");
+        }
     }
 
     #[test]

@@ -9,9 +9,9 @@ use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error,
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
 use crate::cluster_status::{reachable, was_removed};
-use crate::exit;
-use crate::failure::Failure;
-use crate::next_step::next_step;
+use crate::output::exit;
+use crate::output::failure::Failure;
+use crate::output::next_step::next_step;
 use crate::output::{Object, Output};
 use crate::tokens::Login;
 

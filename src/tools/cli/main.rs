@@ -1,78 +1,30 @@
 //! `ringfence`: coordination from the shell.
 //!
-//! A command passes through these modules:
+//! Each folder is a *room*, and imports only from the rooms below it:
 //!
-//! - `args` parses the command line, with one file per top-level command.
-//! - `context` creates the client.
-//! - The command's own module, such as `kv`, `lock` or `import`, calls the client.
-//! - `output` prints the results, and `shapes` defines their JSON objects.
-//! - `failure` describes an error: a one-line message, a hint (see `next_step`), and one of the
-//!   exit codes in `exit`.
+//! | Room | Job |
+//! |---|---|
+//! | `commands` | Runs each command, in a file or folder of its name |
+//! | `holding` | Asks for a claim, waits for its grant, and holds it |
+//! | `child` | Starts, supervises and stops a child command |
+//! | `args` | Parses the command line, and holds the help texts |
+//! | `output` | Prints results and failures, and chooses the exit code |
 //!
-//! Commands that hold a claim, such as `lock run`, also use these modules:
-//!
-//! - `hold` holds the claim, and `waiting` waits for the grant.
-//! - `owner` describes this process to other users.
-//! - `run` supervises the child command, and `become_command` starts it.
-//! - `surroundings` passes the claim to the child command in environment variables.
-//! - `signals` catches the signals to forward, and `terminal` lends the terminal to the child
-//!   command.
-//! - `group` and `descendants` find and stop the child command's processes when the claim is lost.
-//! - `orphans` reaps orphaned processes.
-//!
-//! `tokens` stores the token from `ringfence login` for later commands. `values` parses durations,
-//! numbers and session ids. `txn_syntax` parses transactions from arguments, and `txn_json` parses
-//! them from JSON.
+//! All rooms share the files beside this one. `context` creates the client, `tokens` stores the
+//! token from `ringfence login`, and `values` parses durations, numbers and session ids.
 
-mod access;
 mod args;
-mod backup;
-mod become_command;
-mod bench;
-mod claim_request;
-mod cluster;
-mod cluster_health;
+mod child;
 mod cluster_status;
+mod commands;
 mod context;
-mod descendants;
-mod elect;
-mod exit;
-mod failure;
-mod fence;
-mod gateway;
-mod group;
-mod hold;
-mod import;
-mod kv;
-mod kv_list;
-mod lock;
-mod log;
-mod next_step;
-mod once;
+mod holding;
 mod options;
-mod orphans;
 mod output;
 mod owner;
-mod pattern_errors;
-mod run;
-mod saga;
-mod service;
-mod session;
-mod shapes;
-mod shards;
 mod signals;
-mod stderr;
-mod stream;
-mod surroundings;
-mod terminal;
 mod tokens;
-mod txn_json;
-mod txn_syntax;
-mod upstream;
 mod values;
-mod waiting;
-mod watch;
-mod zookeeper;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -81,18 +33,19 @@ use clap::CommandFactory;
 use clap::error::ErrorKind;
 
 use crate::args::{Cli, Command};
+use crate::commands::patterns;
 use crate::context::{Context, Done};
-use crate::failure::Failure;
 use crate::output::{Object, Output};
+use crate::output::{exit, failure::Failure};
 
 fn main() -> ExitCode {
     let code = parse_and_run();
-    stderr::flush();
+    output::stderr::flush();
     code
 }
 
 fn parse_and_run() -> ExitCode {
-    if let Some(failure) = become_command::asked(std::env::args_os().skip(1)) {
+    if let Some(failure) = child::become_command::asked(std::env::args_os().skip(1)) {
         Output::new(false).failure(&failure);
         return ExitCode::from(failure.code);
     }
@@ -119,7 +72,7 @@ fn run(cli: Cli) -> Done {
         Command::Completions { shell } => return completions(output, *shell),
         Command::ManPages { directory } => return man_pages(directory),
         Command::ExitCodes => return exit_codes(output),
-        Command::Fence(command) => return fence::run(output, command),
+        Command::Fence(command) => return commands::fence::run(output, command),
         _ => {}
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -137,7 +90,7 @@ async fn dispatch(cli: Cli) -> Done {
     if !matches!(cli.command, Command::Login(_) | Command::Whoami) {
         context.login.warning().iter().for_each(|warning| context.output.warn(warning));
     }
-    tokio::spawn(orphans::collect_always());
+    tokio::spawn(child::orphans::collect_always());
     let caught = cli.command.catches_signals();
     let done = tokio::select! {
         biased;
@@ -152,29 +105,29 @@ async fn dispatch(cli: Cli) -> Done {
 
 async fn command(context: &Context, command: Command) -> Done {
     match command {
-        Command::Kv(command) => kv::run(context, command).await,
-        Command::Watch(args) => watch::run(context, args).await,
-        Command::Lock(command) => lock::run(context, command).await,
-        Command::Once(args) => once::run(context, args).await,
-        Command::Shards(command) => shards::run(context, command).await,
-        Command::Saga(command) => saga::run(context, command).await,
-        Command::Stream(command) => stream::run(context, command).await,
-        Command::Elect(command) => elect::run(context, command).await,
-        Command::Service(command) => service::run(context, command).await,
-        Command::Upstream(args) => upstream::run(context, args).await,
-        Command::Gateway(args) => gateway::run(context, *args).await,
-        Command::Session(command) => session::run(context, command).await,
-        Command::Cluster(command) => cluster::run(context, command).await,
-        Command::Access(command) => access::run(context, command).await,
-        Command::User(command) => access::user(context, command).await,
-        Command::Role(command) => access::role(context, command).await,
-        Command::Login(args) => access::login(context, args).await,
-        Command::Whoami => access::who_am_i(context).await,
-        Command::Can(args) => access::can(context, args).await,
-        Command::Backup(args) => backup::run(context, args).await,
-        Command::Zookeeper(command) => zookeeper::run(context, command).await,
-        Command::Import(command) => import::run(context, command).await,
-        Command::Bench(args) => bench::run(context, args).await,
+        Command::Kv(command) => commands::kv::run(context, command).await,
+        Command::Watch(args) => commands::watch::run(context, args).await,
+        Command::Lock(command) => commands::lock::run(context, command).await,
+        Command::Once(args) => patterns::once::run(context, args).await,
+        Command::Shards(command) => patterns::shards::run(context, command).await,
+        Command::Saga(command) => patterns::saga::run(context, command).await,
+        Command::Stream(command) => patterns::stream::run(context, command).await,
+        Command::Elect(command) => commands::elect::run(context, command).await,
+        Command::Service(command) => patterns::service::run(context, command).await,
+        Command::Upstream(args) => patterns::upstream::run(context, args).await,
+        Command::Gateway(args) => patterns::gateway::run(context, *args).await,
+        Command::Session(command) => commands::session::run(context, command).await,
+        Command::Cluster(command) => commands::cluster::run(context, command).await,
+        Command::Access(command) => commands::access::run(context, command).await,
+        Command::User(command) => commands::access::user(context, command).await,
+        Command::Role(command) => commands::access::role(context, command).await,
+        Command::Login(args) => commands::access::login(context, args).await,
+        Command::Whoami => commands::access::who_am_i(context).await,
+        Command::Can(args) => commands::access::can(context, args).await,
+        Command::Backup(args) => commands::backup::run(context, args).await,
+        Command::Zookeeper(command) => commands::zookeeper::run(context, command).await,
+        Command::Import(command) => commands::import::run(context, command).await,
+        Command::Bench(args) => commands::bench::run(context, args).await,
         // These commands need no cluster, and were handled before the client was created.
         Command::Completions { .. } | Command::ManPages { .. } | Command::ExitCodes | Command::Fence(_) => {
             Ok(exit::DONE)

@@ -9,8 +9,8 @@ use tokio::signal::unix::{self, SignalKind};
 use tokio::sync::broadcast;
 use tokio::time::{Instant, timeout_at};
 
-use crate::exit;
-use crate::failure::Failure;
+use crate::output::exit;
+use crate::output::failure::Failure;
 
 const CAUGHT: [Signal; 8] = [
     Signal::SIGINT,

@@ -13,7 +13,7 @@ pub use ringfence_client::environment::logins::find;
 use ringfence_client::environment::logins::{directory, name};
 use serde_json::Value;
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::{duration, escape, wall_time};
 
 /// Commands warn this long before a token expires. For a short-lived token, they warn only in the

@@ -2,9 +2,9 @@
 
 use super::{Rights, Rules};
 use crate::command::Span;
+use crate::keyspace::span::{Interval, IntervalSet};
 use crate::query::Query;
 use crate::refusal::Refusal;
-use crate::span::{Interval, IntervalSet};
 use crate::state::State;
 
 /// A principal's permissions, whether or not rules are enforced. The permissions stay valid until

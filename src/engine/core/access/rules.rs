@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use crate::selection::Span;
-use crate::span::Interval;
+use crate::keyspace::selection::Span;
+use crate::keyspace::span::Interval;
 
 /// The sender of a request, and the rules that authorized it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

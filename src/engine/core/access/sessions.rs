@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use super::{Caller, Rights};
-use crate::admission::find_session;
 use crate::command::{Command, Request, SessionId, SessionKind, Span, Which};
 use crate::levels::LEVEL_TREE;
+use crate::preconditions::find_session;
 use crate::query::Query;
 use crate::refusal::Refusal;
 use crate::state::State;

@@ -15,7 +15,11 @@
 pub(crate) mod history;
 pub(crate) mod packed;
 mod search;
+pub(crate) mod selection;
+pub(crate) mod span;
+pub mod spill;
 mod verify;
+pub(crate) mod version;
 
 use std::io;
 use std::iter;
@@ -25,12 +29,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdSet;
 
+use self::span::Interval;
+use self::spill::{SpillBatch, SpillLimits, SpilledBatch};
+use self::version::KeyVersion;
 use crate::command::{Revision, SessionId};
 use crate::outcome::{Change, Event};
 use crate::refusal::Refusal;
-use crate::span::Interval;
-use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
-use crate::version::KeyVersion;
 pub(crate) use history::PastVersion;
 use history::{History, RevisionVersions, Unreadable};
 pub(crate) use packed::PackedVersion;

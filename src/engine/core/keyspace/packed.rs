@@ -18,8 +18,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 
+use super::version::KeyVersion;
 use crate::command::{Revision, SessionId};
-use crate::version::KeyVersion;
 
 const LENGTH_BYTES: usize = size_of::<u32>();
 /// The maximum length of a version's five varints.

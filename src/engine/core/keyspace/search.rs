@@ -4,10 +4,10 @@ use std::iter;
 
 use super::Keyspace;
 use super::history::Unreadable;
+use super::span::Interval;
 use crate::command::{Revision, Span};
 use crate::outcome::Change;
 use crate::query::RevisionsAnswer;
-use crate::span::Interval;
 
 impl Keyspace {
     /// See [`crate::query::Revisions`].

@@ -8,8 +8,9 @@ use bytes::Bytes;
 use crate::check::{
     SEQUENTIAL_DIGITS, check_end, check_key, check_limit, check_name, check_session, check_span, duplicate, span_bytes,
 };
-use crate::claim_keys::split_claim_key;
+use crate::claims::keys::split_claim_key;
 use crate::command::{Compare, Delete, Op, Put, PutClaim, PutEnd, SetEnd, Span, Target, Txn};
+use crate::keyspace::span::{Interval, IntervalSet};
 use crate::levels::{LEVEL_ETCD, LEVEL_WIDE};
 use crate::limits::{
     self, KEY_BYTES_MAX, REQUEST_BYTES_MAX, TXN_DEPTH_MAX, TXN_NESTED_MAX, TXN_OPS_MAX, TXN_WIDE_BYTES_MAX,
@@ -17,7 +18,6 @@ use crate::limits::{
 };
 use crate::query::Select;
 use crate::refusal::Refusal;
-use crate::span::{Interval, IntervalSet};
 
 /// Validates a transaction. If `only_reads` is true, the transaction must not write, but its ranges
 /// may read at past revisions.

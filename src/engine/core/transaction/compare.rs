@@ -3,9 +3,9 @@
 use crate::check::check_limit;
 use crate::command::{Compare, Relation, Span, Target};
 use crate::keyspace::PackedVersion;
+use crate::keyspace::span::Interval;
 use crate::limits::COMPARE_KEYS_MAX;
 use crate::refusal::Refusal;
-use crate::span::Interval;
 use crate::state::State;
 
 /// Evaluates the comparisons in a transaction and in its nested transactions.

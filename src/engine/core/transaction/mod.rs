@@ -23,7 +23,7 @@ use crate::keyspace::{Draft, KeyWrite, PackedVersion};
 use crate::limits::RANGE_BYTES_MAX;
 use crate::outcome::{OpReply, Reply, TxnReply};
 use crate::query::{Query, ReadTxn};
-use crate::range::{Budget, read};
+use crate::reads::range::{Budget, read};
 use crate::refusal::Refusal;
 use crate::state::State;
 use crate::step::Step;

@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::check::{SEQUENTIAL_DIGITS, check_limit, duplicate};
-use crate::claim_keys::split_claim_key;
+use crate::claims::keys::split_claim_key;
 use crate::command::{Delete, Op, Put, PutClaim, PutEnd, SessionId, SetEnd, Span};
+use crate::keyspace::span::{Interval, IntervalSet};
 use crate::keyspace::{PackedVersion, name as readable};
 use crate::limits::{
     self, CLAIM_VALUE_BYTES_MAX, DELETE_KEYS_MAX, RANGE_BYTES_MAX, RANGE_ENTRIES_MAX, SESSION_KEYS_MAX, TXN_OPS_MAX,
 };
 use crate::query::{Range, Select};
-use crate::range::check_sortable;
+use crate::reads::range::check_sortable;
 use crate::refusal::Refusal;
-use crate::span::{Interval, IntervalSet};
 use crate::state::State;
 use crate::tree::path::ROOT_KEY;
 

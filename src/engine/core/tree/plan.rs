@@ -13,8 +13,8 @@ use super::command::{Action, Done, Failure, Imported, Lifetime, NodeError, Stat,
 use super::path::{ROOT_KEY, before_last_slash, is_valid_path, key_of};
 use super::query::NodeView;
 use crate::ids::{Revision, SessionId};
+use crate::keyspace::span::below;
 use crate::limits;
-use crate::span::below;
 use crate::state::State;
 
 /// A node's state after the operations planned so far.

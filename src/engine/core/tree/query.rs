@@ -8,8 +8,8 @@ use super::command::{Lifetime, Stat};
 use super::path::{ROOT_KEY, key_of};
 use super::records::{Counted, NodeRecord};
 use crate::keyspace::PackedVersion;
+use crate::keyspace::span::below;
 use crate::refusal::Refusal;
-use crate::span::below;
 use crate::state::{Query, State};
 
 /// Reads the node at this path. Answer: `Option<NodeView>`.

@@ -10,10 +10,10 @@ use super::acl::Acl;
 use super::command::Lifetime;
 use super::path::{ROOT_KEY, before_last_slash, is_valid_path, path_of};
 use crate::ids::Revision;
+use crate::keyspace::span::below;
+use crate::keyspace::version::KeyVersion;
 use crate::keyspace::{Keyspace, name as readable};
 use crate::limits::CONTAINER_END_MS;
-use crate::span::below;
-use crate::version::KeyVersion;
 
 /// The approximate memory overhead of one record or one shared ACL, in bytes. It excludes the
 /// record's key and the ACL's entries.

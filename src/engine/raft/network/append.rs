@@ -28,7 +28,7 @@ use super::{
     convert,
     traffic::{Traffic, transfer_time},
 };
-use crate::{log_store::NEXT_ENTRY_PURGED, runtime::Runtime, types::TypeConfig};
+use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::TypeConfig};
 
 /// The transport that carries the replication stream to a member.
 pub enum Transport {

@@ -2,8 +2,8 @@
 //!
 //! Raft reports the leader that is named in its stored vote. So a member that restarts alone, or
 //! whose leader died long ago, still reports that old leader. This module lets the rest of the
-//! server see a leader only while that leader's messages arrive. [`super::leader_watch`] keeps the
-//! record up to date.
+//! server see a leader only while that leader's messages arrive.
+//! [`crate::leadership::leader_watch`] keeps the record up to date.
 
 use std::{
     collections::BTreeMap,

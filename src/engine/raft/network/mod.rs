@@ -1,19 +1,15 @@
-//! The peer protocol (`ringfence.peer.v1`). Frequent messages use links, our own lightweight
-//! framing, and all others use gRPC.
+//! Calls the other members, through the peer protocol (`ringfence.peer.v1`). Frequent messages use
+//! links, our own lightweight framing, and all others use gRPC.
 //!
-//! - [`client`] sends openraft's messages to a member.
-//! - [`search`] finds the end of a follower's log.
-//! - [`append`] pipelines the replication stream, and [`snapshot`] sends a snapshot.
-//! - [`heartbeats`] counts answers that take longer than a heartbeat's interval.
+//! - [`append`] pipelines the replication stream.
+//! - [`snapshot`] sends a snapshot, and [`transfers`] tracks those in progress.
 //! - [`traffic`] gives large requests their time, and silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`forward`] sends the requests that don't come from openraft.
-//! - [`service`] answers incoming requests, once [`admission`] has checked the sender.
-//! - [`pool`] keeps the connections, `survey` measures them, and [`listen`] opens the port.
+//! - [`pool`] keeps the connections, and `survey` measures them.
 //! - [`ping`] tests whether large messages pass.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
 //! - `link` implements links.
-//! - [`dead_leader`] detects a dead leader.
 //! - [`leader_contact`] records when a leader's message last arrived.
 
 /// Calls a member. The simulation may drop, delay or duplicate the message.
@@ -33,36 +29,29 @@ macro_rules! ask {
         asked
     }};
 }
+pub(crate) use ask;
 
-pub mod admission;
 pub mod append;
-pub mod client;
 pub mod confirmations;
 pub mod convert;
-pub mod dead_leader;
-pub mod foreign_history;
 pub mod forward;
-pub mod heartbeats;
 pub mod leader_contact;
-pub mod leader_watch;
 #[cfg(not(madsim))]
 pub mod link;
-pub mod listen;
 pub mod peers;
 pub mod ping;
 pub mod pool;
 pub mod retry_limiter;
-pub mod search;
-pub mod service;
 pub mod snapshot;
 #[cfg(not(madsim))]
 pub mod survey;
 pub mod traffic;
+pub mod transfers;
 pub mod trouble;
 
 /// Maximum size of a peer message, in bytes. The largest message is a batch of entries. The batch
-/// may exceed [`super::log_store::REPLICATE_BYTES_MAX`] by one entry, plus protobuf overhead. That
-/// entry is itself a batch of requests of up to 2.1 MiB each.
+/// may exceed [`crate::storage::log_store::REPLICATE_BYTES_MAX`] by one entry, plus protobuf
+/// overhead. That entry is itself a batch of requests of up to 2.1 MiB each.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The size of a snapshot chunk. It is smaller in simulation, where snapshots are small.
 pub const SNAPSHOT_CHUNK_BYTES: usize = if cfg!(madsim) { 1 << 11 } else { 1 << 20 };

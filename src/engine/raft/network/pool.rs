@@ -21,7 +21,10 @@ use tonic::{
 #[cfg(not(madsim))]
 use super::link;
 use super::{MESSAGE_BYTES_MAX, append::Transport, retry_limiter::RetryLimiter, traffic::Traffic, trouble::Troubles};
-use crate::{identity::InstanceId, replaced::records::DiskRecords, runtime::Runtime};
+use crate::{
+    runtime::Runtime,
+    storage::{disk_records::DiskRecords, identity::InstanceId},
+};
 
 /// The timeout for opening a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -10,12 +10,11 @@ use ringfence_replica::blocking;
 use tokio::sync::Notify;
 use tonic::{Request, Status, transport::Channel};
 
-use super::{SNAPSHOT_CHUNK_BYTES, traffic::transfer_time};
+use crate::network::{SNAPSHOT_CHUNK_BYTES, traffic::transfer_time};
 use crate::{
-    bulky::Bulky,
     codec,
-    runtime::Runtime,
-    snapshots::{SnapshotFile, Snapshots},
+    runtime::{Runtime, bulky::Bulky},
+    storage::snapshots::{SnapshotFile, Snapshots},
     types::Vote,
 };
 
@@ -49,7 +48,7 @@ pub async fn send_snapshot(
     let taken = moved.clone();
     let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
     #[cfg(madsim)]
-    let stream = super::append::in_order("snapshot", target, stream);
+    let stream = crate::network::append::in_order("snapshot", target, stream);
     let answer = while_progressing(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }
@@ -92,4 +91,10 @@ async fn read_chunk(mut input: Input) -> Option<(Input, Bytes)> {
             None
         }
     }
+}
+
+/// Whether the newest snapshot is so large that the leader makes sure that a member needs and can
+/// take it, before it reads and sends the file. For a smaller file, asking costs as much as trying.
+pub fn is_large(snapshots: &Snapshots) -> bool {
+    snapshots.disk_bytes() >= 1 << 20
 }

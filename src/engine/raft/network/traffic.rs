@@ -1,4 +1,4 @@
-//! The state that a leader's clients share with [`crate::abdication`].
+//! The state that a leader's clients share with [`crate::leadership::abdication`].
 
 use std::{
     sync::{

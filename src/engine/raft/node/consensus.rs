@@ -21,8 +21,8 @@ use ringfence_proto::{peer::Report, v1};
 use super::Node;
 use crate::{
     handle::peer_address,
+    membership::participation::Stage,
     network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
-    participation::Stage,
     runtime::Runtime,
     types::Proposal,
 };

@@ -2,6 +2,9 @@
 //! that the service uses.
 
 mod consensus;
+pub mod purging;
+#[cfg(not(madsim))]
+pub mod reclaim;
 
 use std::{collections::BTreeMap, fs::File, future::Future, sync::Arc, time::Duration};
 
@@ -13,45 +16,49 @@ use ringfence_consensus::{AdminError, Alarm, Consensus as _, Forwards, Member};
 use ringfence_listen::BetweenMembers;
 use ringfence_replica::{Replica, Stopping, blocking};
 
+use self::purging::{Retention, Upkeep};
 use super::{
     BootstrapError, NodeSettings, StartError,
-    abdication::Abdication,
     admin::{Administrator, check_member},
     alarms::Alarms,
-    comparison::Comparison,
-    disk::{self, Disk},
-    eligibility::Eligibility,
     failure::{Ending, Failure, says_full},
-    founding::Founder,
-    free_space::FreeSpace,
-    growth::Growth,
     handle::Raft,
-    log_store::LogStore,
-    network::{
-        admission::Admission,
-        client::Network,
-        dead_leader::DeadLeaderDetector,
+    network::{leader_contact::LeaderContact, peers::Peers, pool::Pool},
+    runtime::Runtime,
+    types::{Addresses, TypeConfig},
+};
+use crate::{
+    leadership::{
+        abdication::Abdication, dead_leader::DeadLeaderDetector, eligibility::Eligibility, leader_watch::LeaderWatch,
+        quorum::Quorum,
+    },
+    membership::{
+        comparison::Comparison,
         foreign_history::ForeignHistory,
-        leader_contact::LeaderContact,
-        leader_watch::LeaderWatch,
+        founding::Founder,
+        participation::Participation,
+        readmission::{Readmission, SnapshotSender},
+        replaced::sharing::Sharing,
+        restored::meeting::Meeting,
+        sender_check::Admission,
+        unsafe_founding::FoundingCheck,
+    },
+    network::transfers::Transfers,
+    peer_port::{
         listen::{Listener, Serving},
-        peers::Peers,
-        pool::Pool,
         service::PeerService,
     },
-    participation::Participation,
-    quorum::Quorum,
-    readmission::Readmission,
-    replaced::{records::DiskRecords, sharing::Sharing},
-    restored::meeting::Meeting,
-    runtime::Runtime,
-    snapshots::Snapshots,
-    stall::Stall,
-    state_machine::{StateMachine, checkpoints::Checkpoints},
-    transfers::Transfers,
-    types::{Addresses, TypeConfig},
-    unsafe_founding::FoundingCheck,
-    upkeep::{Retention, Upkeep},
+    replication::client::Network,
+    storage::{
+        disk::{self, Disk},
+        disk_records::DiskRecords,
+        free_space::FreeSpace,
+        growth::Growth,
+        log_store::LogStore,
+        snapshots::Snapshots,
+        stall::Stall,
+        state_machine::{StateMachine, checkpoints::Checkpoints},
+    },
 };
 
 /// The longest pause between attempts to reach a member. It bounds the delay in noticing that the
@@ -104,16 +111,17 @@ impl Inner {
     fn start_maintenance(&self, growth: Arc<Growth>, network: Network, sharing: Sharing) {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
-        Runtime::spawn(crate::promotion::promote_restored(self.administrator.clone()));
-        Runtime::spawn(crate::preference::run(self.administrator.clone(), settings.leader_priority));
+        Runtime::spawn(crate::admin::promotion::promote_restored(self.administrator.clone()));
+        Runtime::spawn(crate::leadership::preference::run(self.administrator.clone(), settings.leader_priority));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
         // A founder first learns its list of members, in `bootstrap`.
         if settings.joins {
             Runtime::spawn(self.meeting.clone().run());
         }
         Runtime::spawn(sharing.clone().run());
-        let transfers = network.transfers.clone();
-        Runtime::spawn(Readmission { administrator, network, sharing, silence }.run());
+        let Network { transfers, snapshots, participation, disks, .. } = network;
+        let sender = SnapshotSender { snapshots, transfers: transfers.clone(), disks };
+        Runtime::spawn(Readmission { administrator, participation, sender, sharing, silence }.run());
         let kept = Retention { entries: settings.keep_entries, bytes: settings.snapshot_bytes };
         let (log, snapshots, free_space) = (self.log.clone(), self.snapshots.clone(), self.free_space.clone());
         Runtime::spawn(Upkeep { growth, kept, raft: raft(), log, snapshots, transfers, free_space }.run(stopping()));
@@ -126,7 +134,12 @@ impl Inner {
         let (pool, quorum) = (self.pool.clone(), self.quorum.clone());
         Runtime::spawn(Abdication { raft: raft(), pool, quorum, timeout: silence }.run(stopping()));
         let alarms = self.founding_check.alarms.clone();
-        Runtime::spawn(crate::standstill::watch(self.eligibility.clone(), self.heard.clone(), alarms, stopping()));
+        Runtime::spawn(crate::leadership::standstill::watch(
+            self.eligibility.clone(),
+            self.heard.clone(),
+            alarms,
+            stopping(),
+        ));
         #[cfg(not(madsim))]
         Runtime::spawn(crate::network::survey::run(raft(), self.pool.clone(), self.peers.clone(), stopping()));
         let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
@@ -198,7 +211,7 @@ impl Node {
         let Network { pool, participation, reply_timeout: patience, alarms, .. } = network.clone();
         let stopping = Stopping::new();
         #[cfg(not(madsim))]
-        crate::reclaim::start(&disk, raft.clone(), replica.clone(), stopping.clone());
+        crate::node::reclaim::start(&disk, raft.clone(), replica.clone(), stopping.clone());
         let administrator = Administrator {
             raft: raft.clone(),
             pool: pool.clone(),

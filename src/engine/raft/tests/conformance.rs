@@ -11,7 +11,9 @@ use tempfile::TempDir;
 
 use super::harness::CLUSTER;
 use crate::{
-    DataPlace, MemoryDisk, NodeSettings, disk, failure::Failure, log_store::LogStore, state_machine::StateMachine,
+    DataPlace, MemoryDisk, NodeSettings,
+    failure::Failure,
+    storage::{disk, log_store::LogStore, state_machine::StateMachine},
     types::TypeConfig,
 };
 

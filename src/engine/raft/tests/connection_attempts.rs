@@ -16,7 +16,8 @@ use openraft::{
 
 use super::harness::{CLUSTER, Disks, PATIENCE, Plan, network, stop_all};
 use crate::{
-    network::{append::Transport, forward::Forwarder, pool::Pool, search::Search},
+    network::{append::Transport, forward::Forwarder, pool::Pool},
+    replication::search::Search,
     types::{Addresses, LeaderId, LogEntry, LogId, Payload, TypeConfig, Vote},
 };
 

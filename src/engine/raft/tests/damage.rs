@@ -15,9 +15,10 @@ use ringfence_consensus::Membership as _;
 
 use super::harness::{CLUSTER, Disks, Plan, applied, leader, propose, put, stop_all, until, value};
 use crate::{
-    DataPlace, NodeSettings, StartError, check, disk,
-    log_store::scan::Scan,
-    participation::{Participation, Stage},
+    DataPlace, NodeSettings, StartError,
+    membership::participation::{Participation, Stage},
+    offline::check,
+    storage::{disk, log_store::scan::Scan},
     types::{LogId, Vote},
 };
 

@@ -53,7 +53,7 @@ async fn a_leader_that_differs_is_quarantined_until_its_disk_is_emptied() {
     let odd = plan.start(id).await;
     assert_eq!((alarms(&odd), odd.node.is_apart()), (vec![AlarmKind::Quarantined], true));
     odd.stop().await;
-    let report = crate::check::check(&plan.disks.directory(id), tempfile::tempdir().unwrap().path()).unwrap();
+    let report = crate::offline::check::check(&plan.disks.directory(id), tempfile::tempdir().unwrap().path()).unwrap();
     assert!(report.quarantined && !report.refused && report.damage[0].what.contains("quarantined"), "{report:?}");
 
     fs::remove_dir_all(plan.disks.directory(id)).unwrap();

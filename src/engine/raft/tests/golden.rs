@@ -22,9 +22,7 @@ mod samples;
 
 use crate::{
     codec,
-    engine::Mark,
-    log_store::record,
-    snapshots::format,
+    storage::{backends::Mark, log_store::record, snapshots::format},
     types::{Addresses, LeaderId, LogEntry, LogId, Membership, Payload, Proposal, SnapshotMeta, StoredMembership},
 };
 

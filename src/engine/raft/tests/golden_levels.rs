@@ -21,7 +21,7 @@ use super::golden::{CLUSTER, goes_through, golden, golden_snapshot, place, propo
 use super::{level_3_samples, level_4_samples};
 use crate::{
     codec,
-    log_store::record,
+    storage::log_store::record,
     types::{LogEntry, Payload, Proposal},
 };
 

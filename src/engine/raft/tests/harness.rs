@@ -25,9 +25,8 @@ use ringfence_replica::Replica;
 use tempfile::TempDir;
 
 use crate::{
-    DataPlace, MemoryDisk, Node, NodeSettings, StartError, disk,
-    network::{client::Network, pool::Pool},
-    participation::Participation,
+    DataPlace, MemoryDisk, Node, NodeSettings, StartError, membership::participation::Participation,
+    network::pool::Pool, replication::client::Network, storage::disk,
 };
 
 pub const CLUSTER: u64 = 0xc1;
@@ -333,10 +332,10 @@ pub async fn network(pause: Duration) -> Network {
     let participation = Participation::open(&disk, false).await.unwrap();
     Network {
         alarms: crate::alarms::Alarms::default(),
-        disks: crate::replaced::records::DiskRecords::open(&disk).await,
+        disks: crate::storage::disk_records::DiskRecords::open(&disk).await,
         pool: Pool::new(CLUSTER, 1, pause),
         snapshots: disk.snapshots,
-        transfers: crate::transfers::Transfers::default(),
+        transfers: crate::network::transfers::Transfers::default(),
         participation,
         reply_timeout: PATIENCE,
     }

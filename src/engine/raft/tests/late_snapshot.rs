@@ -13,7 +13,7 @@ use ringfence_replica::Replica;
 
 use super::harness::{Disks, PATIENCE, Plan, Running, applied, network, until};
 use crate::{
-    network::client::{Link, Network},
+    replication::client::{Link, Network},
     types::{Addresses, LeaderId, LogEntry, LogId, Payload, SnapshotMeta, TypeConfig, Vote},
 };
 

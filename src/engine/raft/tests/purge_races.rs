@@ -11,7 +11,7 @@ use openraft::{RaftLogReader, storage::RaftLogStorage};
 use super::conformance::build;
 use crate::{
     DataPlace, MemoryDisk,
-    log_store::{LogStore, NEXT_ENTRY_PURGED},
+    storage::log_store::{LogStore, NEXT_ENTRY_PURGED},
     types::{Flushed, LeaderId, LogEntry, LogId, Payload},
 };
 

@@ -12,12 +12,11 @@ use super::{
     errors::WriteError,
     group::{Group, Replies},
     inner::Inner,
-    lanes::Kind,
-    queue::Queue,
+    queueing::{lanes::Kind, queue::Queue},
 };
 #[cfg(not(madsim))]
-use crate::slow;
-use crate::trace::TraceSpan;
+use crate::telemetry::slow;
+use crate::telemetry::trace::TraceSpan;
 
 /// Minimum timeout for a forwarded batch, so that it doesn't time out right after it is sent.
 const FORWARD_TIME_MIN: Duration = Duration::from_millis(200);

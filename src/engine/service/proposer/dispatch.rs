@@ -1,8 +1,9 @@
 //! Sends queued writes: the leader proposes them, and a follower forwards them.
 //!
 //! Each lane has one task, which starts its batches in order and doesn't wait for their answers.
-//! Writes share a batch only while the [pace](crate::pace) or the window holds them back. After a
-//! leader change, the lane starts afresh, and only the batches in flight wait for the old leader.
+//! Writes share a batch only while the [pace](crate::limits::pace) or the window holds them back.
+//! After a leader change, the lane starts afresh, and only the batches in flight wait for the old
+//! leader.
 
 use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
 
@@ -17,10 +18,12 @@ use super::{
     errors::WriteError,
     group::{Group, Origin, PATIENCE, Replies, Size},
     inner::Inner,
-    lanes::Kind,
-    queue::Queue,
+    queueing::{lanes::Kind, queue::Queue},
 };
-use crate::{limits::RETRY_AFTER_MS, pace::Pace, trace::TraceSpan};
+use crate::{
+    limits::{RETRY_AFTER_MS, pace::Pace},
+    telemetry::trace::TraceSpan,
+};
 
 /// The pause before a retry, unless the leader changes sooner.
 const BACK_OFF: Duration = Duration::from_millis(25);

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::{Proposer, Replies};
-use crate::{reader::Reader, state_bound::StateBound};
+use crate::{limits::state_bound::StateBound, reader::Reader};
 
 /// A member that never loses its log. The test sets its leadership and its failures.
 pub struct Fake {

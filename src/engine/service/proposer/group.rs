@@ -10,7 +10,7 @@ use ringfence_core::{Command, Op, Refusal, Reply, Request, Span, Txn, access::Ac
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{errors::WriteError, interest::Interest, pauses::Pauses};
-use crate::trace::TraceSpan;
+use crate::telemetry::trace::TraceSpan;
 
 /// How long a write waits for a leader. It is long enough for several elections.
 pub const PATIENCE: Duration = Duration::from_secs(5);

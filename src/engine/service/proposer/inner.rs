@@ -7,7 +7,13 @@ use ringfence_consensus::Consensus;
 use ringfence_replica::{Replica, Stopping};
 use tokio::sync::Notify;
 
-use super::{Acknowledged, clock::Clock, consensus_slot::ConsensusSlot, lanes::Lanes, pauses::Pauses, quota::Quota};
+use super::{
+    Acknowledged,
+    clock::Clock,
+    consensus_slot::ConsensusSlot,
+    pauses::Pauses,
+    queueing::{lanes::Lanes, quota::Quota},
+};
 
 pub(super) struct Inner {
     pub replica: Arc<Replica>,
@@ -22,7 +28,7 @@ pub(super) struct Inner {
     pub quota: Quota,
     pub history_bytes_max: u64,
     #[cfg(not(madsim))]
-    pub slow: Arc<crate::slow::SlowLog>,
+    pub slow: Arc<crate::telemetry::slow::SlowLog>,
 }
 
 impl Inner {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     clock::{Clock, PULSE, wall_ms},
-    history,
+    compaction,
     inner::Inner,
 };
 
@@ -127,7 +127,7 @@ async fn pulse(clock: &Clock) {
 /// too far. Also compacts history. Never returns.
 async fn ticks(inner: &Arc<Inner>, node: &Arc<dyn Consensus>, clock: &Clock) {
     loop {
-        history::shorten(inner).await;
+        compaction::shorten(inner).await;
         let stats = inner.replica.read(&Stats).unwrap_or_default();
         let now_ms = clock.now_ms();
         let due_ms =

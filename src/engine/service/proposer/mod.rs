@@ -1,12 +1,10 @@
 //! The write path. It carries a write from any member to the leader's log, and brings the reply
 //! back.
 //!
-//! [`Proposer`] accepts writes and sorts them by kind into [`lanes`]. Each lane has a [`queue`], in
-//! which users take [`turns`]. [`dispatch`] sends the queued writes in batches: a leader stamps
-//! each [`batch`] with the [`clock`], and a follower forwards it to the leader. The leader refuses
-//! writes that exceed the [`quota`]. [`renewals`] batches session renewals before they are queued,
-//! and [`leader`] runs the leader's background tasks. [`ringfence_consensus`] is the interface to
-//! raft.
+//! [`Proposer`] accepts writes, and [`queueing`] orders them by kind and user. [`dispatch`] sends
+//! the queued writes in batches: a leader stamps each [`batch`] with the [`clock`], and a follower
+//! forwards it to the leader. [`renewals`] batches session renewals before they are queued, and
+//! [`leader`] runs the leader's background tasks. [`ringfence_consensus`] is the interface to raft.
 //!
 //! Invariants:
 //!
@@ -17,30 +15,24 @@
 mod acknowledged;
 mod batch;
 mod clock;
+mod compaction;
 mod consensus_slot;
 mod dispatch;
 mod errors;
 #[cfg(test)]
 pub(crate) mod fake;
 mod group;
-mod history;
 mod inner;
 mod interest;
-mod lanes;
-#[cfg(test)]
-mod lanes_tests;
 mod leader;
 mod pauses;
-mod queue;
-mod quota;
+pub mod queueing;
 mod renewals;
 #[cfg(test)]
 mod renewals_tests;
 #[cfg(test)]
 mod tests;
-mod turns;
-#[cfg(test)]
-mod turns_tests;
+pub(crate) mod withdrawals;
 
 use std::{
     pin::pin,
@@ -64,13 +56,18 @@ pub use self::{
     renewals::Renewed,
 };
 use self::{
-    dispatch::submit, group::Origin, inner::Inner, lanes::Lanes, pauses::Pauses, quota::Quota, renewals::Renewals,
+    dispatch::submit,
+    group::Origin,
+    inner::Inner,
+    pauses::Pauses,
+    queueing::{lanes::Lanes, quota::Quota},
+    renewals::Renewals,
 };
 #[cfg(not(madsim))]
-use crate::slow::SlowLog;
+use crate::telemetry::slow::SlowLog;
 use crate::{
-    state_bound::StateBound,
-    trace::{Trace, TraceSpan},
+    limits::state_bound::StateBound,
+    telemetry::trace::{Trace, TraceSpan},
 };
 
 /// Proposes writes. Clones share their state.
@@ -111,7 +108,7 @@ impl Proposer {
     /// tokio runtime.
     pub fn start(&self, node: Arc<dyn Consensus>) {
         self.inner.consensus.set(node.clone());
-        for kind in lanes::Kind::ALL {
+        for kind in queueing::lanes::Kind::ALL {
             ringfence_replica::spawn(dispatch::run(self.inner.clone(), node.clone(), kind));
         }
         ringfence_replica::spawn(leader::run(self.inner.clone(), node));

@@ -20,8 +20,10 @@ use super::{
     dispatch::WINDOW,
     fake::{CUT_OFF, FakeCluster, HISTORY_BYTES_MAX, ME, NOBODY, OTHER, fake_cluster},
     group::{self, Origin},
-    lanes::{Kind, Lanes},
-    queue,
+    queueing::{
+        lanes::{Kind, Lanes},
+        queue,
+    },
 };
 use crate::reader::ReadError;
 

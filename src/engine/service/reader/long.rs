@@ -16,10 +16,7 @@ use ringfence_replica::{Replica, blocking};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::errors::ReadError;
-use crate::{
-    limits::{READS_WAITING_MAX, RETRY_AFTER_MS},
-    memory,
-};
+use crate::limits::{READS_WAITING_MAX, RETRY_AFTER_MS, memory};
 
 /// A read that visits more keys than this counts as long. Visiting this many takes about a tenth of
 /// a millisecond.

@@ -5,7 +5,7 @@
 //! the read continues when this node has applied that index.
 //!
 //! A *round* is one request for a read index. A round doesn't wait for earlier ones. Reads share a
-//! round while the [pace](crate::pace) holds it back.
+//! round while the [pace](crate::limits::pace) holds it back.
 
 mod errors;
 mod long;
@@ -25,10 +25,9 @@ use tokio::{
 };
 
 #[cfg(not(madsim))]
-use crate::slow::SlowLog;
+use crate::telemetry::slow::SlowLog;
 use crate::{
-    limits::{READS_WAITING_MAX, RETRY_AFTER_MS},
-    pace::Pace,
+    limits::{READS_WAITING_MAX, RETRY_AFTER_MS, pace::Pace},
     proposer::{Acknowledged, ConsensusSlot, Proposer},
 };
 

@@ -10,7 +10,7 @@ use ringfence_core::{
 use super::ReadError;
 use crate::{
     Freshness, ServiceError,
-    authorization::tests::{apply, service},
+    access::authorization::tests::{apply, service},
     proposer::fake::FakeCluster,
     streams::{ListEnd, Pages},
 };

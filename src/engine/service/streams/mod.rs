@@ -1,16 +1,16 @@
 //! Long-lived calls. Each type here streams changes of keys, claims or leaders, on behalf of one
 //! caller.
 
-mod hold;
+mod held_claim;
 mod leaders;
+mod multiplex;
 mod pages;
-mod turns;
 mod watch;
 
 pub use self::{
-    hold::{ConnectionSession, Hold, HoldEvent, Loss},
+    held_claim::{ConnectionSession, Hold, HoldEvent, Loss},
     leaders::LeaderStream,
+    multiplex::{Open, Turns, Update},
     pages::{ListEnd, Pages, Part},
-    turns::{Open, Turns, Update},
     watch::WatchStream,
 };

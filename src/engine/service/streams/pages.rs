@@ -13,12 +13,14 @@ use ringfence_replica::Replica;
 use tokio::time::Instant;
 
 use crate::{
-    authorization::{Guarded, Need},
+    access::authorization::{Guarded, Need},
+    calls::{
+        large::{Counted, Large, size_of},
+        service::{Freshness, Service},
+    },
     errors::ServiceError,
     headers::Header,
-    large::{Counted, Large, size_of},
     reader::{AnswerPermit, Size},
-    service::{Freshness, Service},
 };
 
 /// Maximum bytes of keys and values in a page, unless a single key has more.

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+
+use self::patterns::{gateway, once, saga, service, shards, stream};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use ringfence_client::environment::endpoints::{self, Endpoints};
 
@@ -19,17 +21,12 @@ pub mod cluster;
 mod common;
 pub mod elect;
 pub mod fence;
-pub mod gateway;
 pub mod holding;
 pub mod import;
 pub mod kv;
 pub mod lock;
-pub mod once;
-pub mod saga;
-pub mod service;
+pub mod patterns;
 pub mod session;
-pub mod shards;
-pub mod stream;
 pub mod tls;
 pub mod watch;
 pub mod zookeeper;
@@ -233,7 +230,7 @@ Examples:
         directory: PathBuf,
     },
     /// List the exit codes.
-    #[command(after_help = crate::exit::help())]
+    #[command(after_help = crate::output::exit::help())]
     ExitCodes,
 }
 
@@ -257,5 +254,4 @@ impl Command {
 }
 
 #[cfg(test)]
-#[path = "../args_tests.rs"]
 mod tests;

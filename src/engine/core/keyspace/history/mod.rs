@@ -14,9 +14,9 @@ use bytes::Bytes;
 use imbl::{OrdMap, Vector};
 
 use super::packed::PackedVersion;
+use super::span::Interval;
+use super::spill::{SpillBatch, SpillLimits, SpilledBatch};
 use crate::command::Revision;
-use crate::span::Interval;
-use crate::spill::{SpillBatch, SpillLimits, SpilledBatch};
 pub(crate) use past_version::PastVersion;
 use past_version::SpillLocation;
 pub(super) use spills::Unreadable;

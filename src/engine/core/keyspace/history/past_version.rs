@@ -1,5 +1,5 @@
 //! A version in the history. It is either a complete version, or a stub that stands for a
-//! [spilled](crate::spill) version.
+//! [spilled](crate::keyspace::spill) version.
 //!
 //! A stub begins like any packed version, with the key, the flags and the revision. After those,
 //! the stub holds the location of the complete version.

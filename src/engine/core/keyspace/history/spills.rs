@@ -1,4 +1,4 @@
-//! The part of history that isn't in memory; see [`crate::spill`].
+//! The part of history that isn't in memory; see [`crate::keyspace::spill`].
 
 use std::io;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::past_version::{PastVersion, SpillLocation};
 use crate::command::Revision;
 use crate::keyspace::packed::PackedVersion;
+use crate::keyspace::spill::Spill;
 use crate::refusal::Refusal;
-use crate::spill::Spill;
 
 /// The size of the checksum that precedes each spilled version. The checksum detects corrupt or
 /// misplaced data.

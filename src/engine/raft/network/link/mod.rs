@@ -7,7 +7,6 @@
 
 pub mod asks;
 pub mod log;
-pub mod serving;
 #[cfg(test)]
 mod tests;
 
@@ -24,12 +23,12 @@ use super::MESSAGE_BYTES_MAX;
 pub const SILENCE_MAX: Duration = Duration::from_secs(4);
 
 /// Returns the frame codec for peer messages.
-const fn frames<Sent, Come>() -> Frames<Sent, Come> {
+pub const fn frames<Sent, Come>() -> Frames<Sent, Come> {
     Frames::new(MESSAGE_BYTES_MAX)
 }
 
 /// Encodes a status as a link's final message, or as the answer to a failed call.
-fn end(status: &Status) -> pb::LinkEnd {
+pub fn end(status: &Status) -> pb::LinkEnd {
     pb::LinkEnd { code: i32::from(status.code()), message: status.message().to_owned() }
 }
 

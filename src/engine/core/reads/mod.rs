@@ -1,0 +1,5 @@
+//! Answers queries. Nothing here changes the state.
+
+pub(crate) mod answers;
+pub mod inspect;
+pub(crate) mod range;

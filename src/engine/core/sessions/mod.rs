@@ -1,0 +1,243 @@
+//! The sessions and their deadlines.
+//!
+//! Invariants:
+//!
+//! - Every session appears once in the deadline index, and is counted once in the index of TTLs.
+//! - A session's key list holds exactly the live keys that are bound to the session, including
+//!   claims.
+//! - A renewal only moves a deadline forward, and a deadline is at most one TTL ahead of the clock.
+//!   Both hold because the clock never goes back and a session's TTL never changes.
+
+pub(crate) mod ends;
+pub(crate) mod expiry;
+pub(crate) mod lifecycle;
+pub(crate) mod retry;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use imbl::{OrdMap, OrdSet};
+
+use self::retry::{FirstReply, Retries};
+use crate::command::{OpenSession, SessionId, SessionKind};
+use crate::levels::LEVEL_TREE;
+use crate::refusal::Refusal;
+
+/// All sessions, indexed by id and by deadline.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Sessions {
+    by_id: OrdMap<SessionId, Arc<Session>>,
+    deadlines: OrdSet<(u64, SessionId)>,
+    /// How many sessions have each TTL.
+    ttls: OrdMap<u64, u64>,
+    /// The sessions' approximate memory use; see [`Session::memory`].
+    pub memory: u64,
+    /// The number of attached sessions.
+    pub attached: usize,
+}
+
+/// The fixed overhead per session in [`Session::memory`]. Most of this overhead comes from the maps
+/// of keys and replies, because a map takes as much memory for one item as for ten.
+const SESSION_BYTES: usize = 1280;
+
+/// The deadline that marks a session as closed while some of its keys remain to be deleted.
+pub(crate) const CLOSED_MS: u64 = 0;
+
+/// One session.
+#[derive(Clone, Debug)]
+pub(crate) struct Session {
+    pub owner: Arc<str>,
+    pub ttl_ms: u64,
+    pub deadline_ms: u64,
+    pub opened_wall_ms: u64,
+    /// The live keys bound to the session.
+    pub keys: OrdSet<Bytes>,
+    pub retries: Retries,
+    /// The principal that opened the session. For this field and the next three, see
+    /// [`crate::OpenSession`].
+    pub principal: Arc<str>,
+    pub kind: SessionKind,
+    pub password: Arc<[u8]>,
+    /// The connection that was last attached; 0 if this isn't an attached session.
+    pub connection: u64,
+}
+
+impl Session {
+    /// Creates a session without keys or remembered replies.
+    pub fn new(opened: &OpenSession, deadline_ms: u64, opened_wall_ms: u64) -> Self {
+        Self {
+            owner: Arc::from(opened.owner.as_str()),
+            ttl_ms: opened.ttl_ms,
+            deadline_ms,
+            opened_wall_ms,
+            keys: OrdSet::new(),
+            retries: Retries::default(),
+            principal: Arc::from(opened.principal.as_str()),
+            kind: opened.kind,
+            password: Arc::from(&opened.password[..]),
+            connection: opened.connection,
+        }
+    }
+
+    /// Whether the session caches only the replies from its most recent log entry. That suffices
+    /// for an attached session, whose connection has only one batch of writes in flight.
+    pub fn keeps_last_entry(&self, level: u32) -> bool {
+        self.kind == SessionKind::Attached && level >= LEVEL_TREE
+    }
+
+    /// Looks up a retry's reply like [`Retries::recall`]. In addition, refuses a sequence number
+    /// that was used in an earlier log entry, if the replies from that entry have been dropped.
+    pub fn recall(&self, sequence: u64, command: u64, level: u32) -> Result<Option<&FirstReply>, Refusal> {
+        let first = self.retries.recall(sequence, command)?;
+        if first.is_none() && self.keeps_last_entry(level) && sequence <= self.retries.highest {
+            let oldest = self.retries.iter().next().map_or(self.retries.highest, |(oldest, _)| oldest);
+            return Err(Refusal::SequenceTooOld { sequence, oldest });
+        }
+        Ok(first)
+    }
+
+    /// Estimates the session's memory use, excluding its keys. The memory for a key's binding to
+    /// the session is counted with the key.
+    fn memory(&self) -> u64 {
+        (SESSION_BYTES + self.owner.len() + self.principal.len() + self.password.len()) as u64 + self.retries.memory()
+    }
+}
+
+impl Sessions {
+    pub fn get(&self, id: SessionId) -> Option<&Session> {
+        self.by_id.get(&id).map(|session| &**session)
+    }
+
+    /// Use this method only to change a session's keys or connection. To move the deadline, use
+    /// [`Self::renew`]. To change the retry table, use [`Self::retries`].
+    pub fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
+        self.by_id.get_mut(&id).map(Arc::make_mut)
+    }
+
+    /// Changes a session's retry table, and updates the memory count. `None` if the session is
+    /// unknown.
+    pub fn retries<T>(&mut self, id: SessionId, change: impl FnOnce(&mut Retries) -> T) -> Option<T> {
+        let retries = &mut self.get_mut(id)?.retries;
+        let before = retries.memory();
+        let changed = change(retries);
+        let after = retries.memory();
+        self.memory = (self.memory + after).saturating_sub(before);
+        Some(changed)
+    }
+
+    /// Returns the session if it exists and hasn't expired.
+    ///
+    /// # Errors
+    /// [`Refusal::SessionUnknown`], [`Refusal::SessionExpired`].
+    pub fn alive(&self, id: SessionId, clock_ms: u64) -> Result<&Session, Refusal> {
+        let session = self.get(id).ok_or(Refusal::SessionUnknown(id))?;
+        if session.deadline_ms <= clock_ms {
+            return Err(Refusal::SessionExpired(id));
+        }
+        Ok(session)
+    }
+
+    pub fn insert(&mut self, id: SessionId, session: Session) {
+        debug_assert!(self.get(id).is_none(), "an id is used once");
+        self.deadlines.insert((session.deadline_ms, id));
+        *self.ttls.entry(session.ttl_ms).or_insert(0) += 1;
+        self.memory += session.memory();
+        self.attached += usize::from(session.kind == SessionKind::Attached);
+        self.by_id.insert(id, Arc::new(session));
+    }
+
+    /// Removes a session. Its keys must already be deleted.
+    pub fn remove(&mut self, id: SessionId) {
+        let Some(session) = self.by_id.remove(&id) else {
+            return;
+        };
+        debug_assert!(session.keys.is_empty(), "a session's keys are deleted before the session");
+        self.memory = self.memory.saturating_sub(session.memory());
+        self.attached -= usize::from(session.kind == SessionKind::Attached);
+        self.deadlines.remove(&(session.deadline_ms, id));
+        let same = self.ttls.get(&session.ttl_ms).copied().unwrap_or(0);
+        if same > 1 {
+            self.ttls.insert(session.ttl_ms, same - 1);
+        } else {
+            self.ttls.remove(&session.ttl_ms);
+        }
+    }
+
+    /// Sets a live session's deadline to `clock_ms` plus the session's TTL, and returns the TTL.
+    pub fn renew(&mut self, id: SessionId, clock_ms: u64) -> Option<u64> {
+        let session = self.alive(id, clock_ms).ok()?;
+        let (ttl_ms, before_ms) = (session.ttl_ms, session.deadline_ms);
+        let deadline_ms = clock_ms.saturating_add(ttl_ms);
+        debug_assert!(deadline_ms >= before_ms, "deadlines move only forward");
+        if deadline_ms != before_ms {
+            self.deadlines.remove(&(before_ms, id));
+            self.deadlines.insert((deadline_ms, id));
+            self.get_mut(id)?.deadline_ms = deadline_ms;
+        }
+        Some(ttl_ms)
+    }
+
+    /// Marks a session as closed, by moving its deadline into the past. The next entries then
+    /// delete its remaining keys, as for an expired session.
+    pub fn close(&mut self, id: SessionId) {
+        let Some(session) = self.get_mut(id) else { return };
+        let before_ms = std::mem::replace(&mut session.deadline_ms, CLOSED_MS);
+        self.deadlines.remove(&(before_ms, id));
+        self.deadlines.insert((CLOSED_MS, id));
+    }
+
+    /// Returns the earliest deadline and its session. Ties go to the lower id.
+    pub fn next_deadline(&self) -> Option<(u64, SessionId)> {
+        self.deadlines.get_min().copied()
+    }
+
+    pub fn ttl_ms_min(&self) -> Option<u64> {
+        self.ttls.get_min().map(|(ttl_ms, _)| *ttl_ms)
+    }
+
+    pub fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Returns all sessions in id order.
+    pub fn iter(&self) -> impl Iterator<Item = (SessionId, &Session)> + Send + '_ {
+        self.by_id.iter().map(|(id, session)| (*id, &**session))
+    }
+
+    /// Returns the sessions with ids greater than `after`, in order.
+    pub fn above(&self, after: u64) -> impl Iterator<Item = (SessionId, &Session)> {
+        let from = after.checked_add(1).map(SessionId);
+        from.into_iter().flat_map(|from| self.by_id.range(from..)).map(|(id, session)| (*id, &**session))
+    }
+
+    /// Checks the module's invariants in O(n log n). The sessions' key lists aren't checked here:
+    /// `State` compares them with the keyspace.
+    ///
+    /// # Errors
+    /// A description of the broken invariant.
+    pub fn verify(&self, clock_ms: u64, retry_bytes_max: usize) -> Result<(), String> {
+        let mut ttls = OrdMap::<u64, u64>::new();
+        let memory: u64 = self.iter().map(|(_, session)| session.memory()).sum();
+        if memory != self.memory {
+            return Err(format!("sessions take {memory} bytes of memory, counted as {}", self.memory));
+        }
+        let attached = self.iter().filter(|(_, session)| session.kind == SessionKind::Attached).count();
+        if attached != self.attached {
+            return Err(format!("{attached} sessions are attached, counted as {}", self.attached));
+        }
+        for (id, session) in self.iter() {
+            if !self.deadlines.contains(&(session.deadline_ms, id)) {
+                return Err(format!("session {id} is missing among the deadlines"));
+            }
+            if session.deadline_ms > clock_ms.saturating_add(session.ttl_ms) {
+                return Err(format!("session {id} would live longer than its TTL"));
+            }
+            session.retries.verify(retry_bytes_max).map_err(|broken| format!("session {id}: {broken}"))?;
+            *ttls.entry(session.ttl_ms).or_insert(0) += 1;
+        }
+        if self.deadlines.len() != self.len() || ttls != self.ttls {
+            return Err("deadlines or TTLs don't match the sessions".to_owned());
+        }
+        Ok(())
+    }
+}

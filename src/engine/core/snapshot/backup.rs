@@ -1,0 +1,126 @@
+//! Turns the state in a backup into the first state of a new cluster.
+//!
+//! The old cluster kept running after the backup, and issued tokens and revisions that the backup
+//! doesn't contain. The new cluster must not issue those numbers again. A restore therefore makes
+//! these changes:
+//!
+//! - *The revision jumps ahead*, beyond any revision that the old cluster can have reached.
+//! - *The instance id is cleared*, so that the new cluster generates a new id.
+//! - *History is compacted up to the new revision*, so a watch from an old revision fails instead
+//!   of silently missing events. Keys keep their revisions and expiry times. Claims keep their
+//!   tokens.
+//! - *Waiting claims are removed.* If such a claim were granted later, its token could be smaller
+//!   than a token that the old cluster has granted. The clients claim again, and get greater
+//!   tokens.
+//! - *Attached sessions end*, for the same reason: their ephemeral nodes may be waiters in a
+//!   ZooKeeper lock or election.
+//! - *Other sessions get their full TTL again*, since clients couldn't renew sessions while the
+//!   cluster was down. An expired session stays expired.
+
+use std::collections::BTreeSet;
+use std::ops::Bound;
+
+use super::restore::REVISION_MAX;
+use crate::command::{Revision, SessionKind};
+use crate::hash::Digest;
+use crate::keyspace::span::below;
+use crate::levels::{LEVEL_ETCD, LEVEL_LARGE_TREE, LEVEL_TREE};
+use crate::limits::{self, KEY_BYTES_MAX};
+use crate::outcome::Reply;
+use crate::state::State;
+use crate::step::Step;
+use crate::tree::command::Lifetime;
+use crate::tree::path::ROOT_KEY;
+
+/// The highest revision at which a restored cluster may start. This leaves room for 2^32 more
+/// revisions before [`REVISION_MAX`] is reached.
+const FIRST_REVISION_MAX: Revision = REVISION_MAX - (1 << 32);
+
+/// The reason why a revision jump is invalid.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum BadJump {
+    /// The jump is 0, so the new cluster would reissue the old cluster's revisions and tokens.
+    #[error("the revision must jump by at least 1")]
+    Zero,
+    /// The jump would leave too few revisions for later writes.
+    #[error("a jump from revision {revision} by {jump} passes the greatest revision, {FIRST_REVISION_MAX}")]
+    TooFar {
+        /// The backup's revision.
+        revision: Revision,
+        /// The requested jump.
+        jump: u64,
+    },
+}
+
+impl State {
+    /// Returns the lowest [level](crate::levels) that can represent this state's contents. A backup
+    /// records this level, so that older releases can read the backup. The restored cluster raises
+    /// its level again.
+    ///
+    /// The level isn't lowered below 2, because levels 1 and 2 have the same file format.
+    pub fn backup_level(&self) -> u32 {
+        // The backup needs level 4 if a node has something that level 3 can't handle: a
+        // `ContainerMs` lifetime, a longer key or larger data. Plain leaf nodes have no record, so
+        // scan the keys too.
+        let data_bytes_max = limits::at(LEVEL_TREE).node_data_bytes_max;
+        let mut keys = self.keyspace.scan(&below(ROOT_KEY)).chain(self.keyspace.get(ROOT_KEY));
+        if keys.any(|version| version.key().len() > KEY_BYTES_MAX || version.value().len() > data_bytes_max)
+            || self.nodes.iter().any(|(_, node)| matches!(node.record.lifetime, Lifetime::ContainerMs(_)))
+        {
+            return self.level.min(LEVEL_LARGE_TREE);
+        }
+        let mut replies = self.sessions.iter().flat_map(|(_, session)| session.retries.iter());
+        let needs_tree = self.nodes.iter().next().is_some()
+            || self.ends.len() > 0
+            || replies.any(|(_, first)| matches!(*first.result, Ok(Reply::Tree(_))));
+        self.level.min(if needs_tree { LEVEL_TREE } else { LEVEL_ETCD })
+    }
+
+    /// Returns a new cluster's first state, whose revision is the backup's revision plus `jump`.
+    ///
+    /// # Errors
+    /// See [`BadJump`].
+    pub fn restored_from_backup(mut self, jump: u64) -> Result<State, BadJump> {
+        let revision = self.keyspace.revision;
+        if jump == 0 {
+            return Err(BadJump::Zero);
+        }
+        #[cfg(madsim)]
+        let jump = if ringfence_probes::plant!(RestoreWithoutJump) { 1 } else { jump };
+        let newest = revision.checked_add(jump).filter(|newest| *newest <= FIRST_REVISION_MAX);
+        let newest = newest.ok_or(BadJump::TooFar { revision, jump })?;
+        self.instance = 0;
+        self.keyspace.revision = newest - 1;
+        self.drop_waiters_and_attached();
+        self.keyspace.revision = newest;
+        self.keyspace.compact(newest);
+        let ids: Vec<_> = self.sessions.iter().map(|(id, _)| id).collect();
+        #[cfg(madsim)]
+        let ids = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsDeadlines, ids.into_iter());
+        for id in ids {
+            self.sessions.renew(id, self.clock_ms);
+        }
+        // Change the hash, so that members can't mistake the restored state for the state in the
+        // backup.
+        self.hash = Digest::default().bytes(b"restored from backup").number(newest).chain(self.hash);
+        Ok(self)
+    }
+
+    /// Removes waiting claims and attached sessions, in one revision.
+    fn drop_waiters_and_attached(&mut self) {
+        let before = self.clone();
+        let attached = || before.sessions.iter().filter(|(_, session)| session.kind == SessionKind::Attached);
+        let waiting = before.queues.from(Bound::Unbounded).flat_map(|(_, queue)| queue.waiters());
+        #[cfg(madsim)]
+        let waiting = crate::mistakes::forgotten(ringfence_probes::Bug::RestoreKeepsWaiters, waiting);
+        let mut step = Step::new(self, 0);
+        let (mut draft, mut queues) = (step.draft(), BTreeSet::new());
+        for key in waiting.map(|(_, claim)| &claim.key).chain(attached().flat_map(|(_, session)| &session.keys)) {
+            step.delete_or_release(&mut draft, key, &mut queues);
+        }
+        // No waiters are left, so `settle` grants nothing here. It only removes empty queues.
+        queues.iter().for_each(|name| step.settle(name));
+        step.commit(draft);
+        attached().for_each(|(id, _)| self.sessions.remove(id));
+    }
+}

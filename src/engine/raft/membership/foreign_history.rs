@@ -1,0 +1,120 @@
+//! Keeps a follower from accepting entries that contradict its committed ones.
+//!
+//! A leader's log contradicts a follower's committed entries only after a disk was rolled back.
+//! openraft assumes that this can't happen: the follower would acknowledge the leader's entries
+//! without storing them, and could later be elected without them. So the follower refuses such
+//! entries. It still answers heartbeats and vote requests, until the
+//! [comparison](crate::membership::comparison) decides which member has diverged.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
+
+use openraft::raft::AppendEntriesRequest;
+use tonic::Status;
+
+use crate::types::{LogId, TypeConfig};
+
+/// Remembers whether a leader has sent another history. Clones share their state.
+#[derive(Clone, Default)]
+pub struct ForeignHistory {
+    is_committed: Arc<AtomicBool>,
+}
+
+impl ForeignHistory {
+    /// Whether a majority has committed entries that contradict this member's committed ones.
+    pub fn is_committed(&self) -> bool {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(OnlyHashesCompared => return false);
+        self.is_committed.load(Ordering::Acquire)
+    }
+
+    /// Checks a request against the follower's `committed` entry. If the request's commit index
+    /// contradicts that entry, removes the commit index from the request.
+    ///
+    /// # Errors
+    /// If the request's entries contradict the committed ones.
+    pub fn check(
+        &self,
+        request: &mut AppendEntriesRequest<TypeConfig>,
+        committed: Option<LogId>,
+    ) -> Result<(), Status> {
+        // Let a deposed leader's request through: raft answers it with the higher vote.
+        let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
+            return Ok(());
+        };
+        // Within one history, ordering entries by log id and by index gives the same result. So a
+        // different order proves a contradiction.
+        let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
+        let has_majority = request.leader_commit.is_some_and(|id| id.index >= committed.index);
+        request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
+        if request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).any(contradicts) {
+            self.is_committed.fetch_or(has_majority, Ordering::AcqRel);
+            return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringfence_proto::storage;
+
+    use super::*;
+    use crate::{
+        codec,
+        types::{LogEntry, Payload, Vote},
+    };
+
+    fn id(term: u64, index: u64) -> LogId {
+        codec::log_id_from(&storage::LogId { term, node: 1, index })
+    }
+
+    /// Builds a request. The first id becomes `prev_log_id`, and the last one the commit index.
+    fn request(ids: &[LogId]) -> AppendEntriesRequest<TypeConfig> {
+        let entries = ids[1..].iter().map(|id| LogEntry { log_id: *id, payload: Payload::Blank }).collect();
+        let (prev_log_id, leader_commit) = (Some(ids[0]), ids.last().copied());
+        AppendEntriesRequest { vote: Vote::new_committed(3, 1), prev_log_id, entries, leader_commit }
+    }
+
+    fn check(request: &mut AppendEntriesRequest<TypeConfig>, committed: Option<LogId>) -> Result<(), Status> {
+        ForeignHistory::default().check(request, committed)
+    }
+
+    #[test]
+    fn another_history_is_committed_once_its_commit_index_reaches_this_members() {
+        let history = ForeignHistory::default();
+        history.check(&mut request(&[id(2, 10), id(3, 11)]), Some(id(2, 10))).unwrap();
+        history.check(&mut request(&[id(1, 8), id(3, 9)]), Some(id(2, 10))).unwrap_err();
+        assert!(!history.is_committed());
+        history.check(&mut request(&[id(1, 9), id(3, 10)]), Some(id(2, 10))).unwrap_err();
+        assert!(history.is_committed());
+    }
+
+    fn ids(request: &AppendEntriesRequest<TypeConfig>) -> Vec<LogId> {
+        request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).collect()
+    }
+
+    #[test]
+    fn requests_of_the_same_history_stay_as_they_are() {
+        let history = [id(1, 8), id(2, 9), id(2, 10), id(3, 11), id(3, 12)];
+        for (from, to) in (0..5).flat_map(|from| (from..5).map(move |to| (from, to))) {
+            let mut sent = request(&history[from..=to]);
+            check(&mut sent, Some(id(2, 10))).unwrap();
+            assert_eq!((ids(&sent), sent.leader_commit), (history[from..=to].to_vec(), Some(history[to])));
+        }
+    }
+
+    #[test]
+    fn contradicting_entries_are_refused_and_heartbeats_pass() {
+        let committed = Some(id(2, 10));
+        for foreign in [[id(1, 8), id(3, 9)], [id(3, 10), id(3, 11)], [id(1, 10), id(1, 11)]] {
+            assert!(check(&mut request(&foreign), committed).is_err(), "{foreign:?}");
+        }
+        check(&mut request(&[id(1, 10), id(1, 11)]), Some(id(4, 10))).expect("its leader is deposed");
+        let mut heartbeat = AppendEntriesRequest { leader_commit: Some(id(3, 9)), ..request(&[id(1, 8)]) };
+        check(&mut heartbeat, committed).unwrap();
+        assert_eq!(heartbeat.leader_commit, None);
+    }
+}

@@ -1,0 +1,272 @@
+//! Readmits members whose disks are empty. Runs only on the leader.
+//!
+//! Such a member has forgotten its votes and acknowledgements, so it refuses all Raft messages
+//! ([`crate::membership::participation`]). Two steps make it safe for the member to take part
+//! again:
+//!
+//! 1. The leader proposes an empty entry, called the barrier. The empty member acknowledges
+//!    nothing, so the barrier commits only once a majority has it without counting that member.
+//! 2. The leader sends its own vote and a snapshot that includes the barrier. The member takes part
+//!    once the vote and the snapshot are on its disk.
+//!
+//! No acknowledged entry is lost: every entry that the member had acknowledged precedes the
+//! barrier, and so is in the snapshot. A forgotten vote does no harm either. A candidate for a
+//! later term may still count that vote, but it also needs the vote of a member that has the
+//! barrier. That member refuses, because the candidate's log lacks the barrier.
+//! docs/decisions/lost-disks.md has the whole proof.
+//!
+//! Between the two steps, a majority stores that the member's former disk is
+//! [replaced](crate::membership::replaced).
+//!
+//! The proof holds for any barrier that this leader proposed after the member last started. So when
+//! an attempt fails, the leader reuses its barrier and snapshot, and retries with backoff.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use openraft::{ServerState, type_config::alias::SnapshotOf};
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_core::Entry;
+#[cfg(madsim)]
+use ringfence_probes::plant;
+use ringfence_proto::{
+    peer::{SnapshotStart, StatusResponse},
+    storage::DiskRecord,
+};
+
+use super::{
+    participation::{Participation, Stage, stage_of},
+    replaced::sharing::Sharing,
+};
+use crate::{
+    admin::{Administrator, Instant},
+    codec,
+    handle::membership,
+    network::{
+        forward::Forwarder,
+        pool::Lane,
+        snapshot::{is_large, send_snapshot},
+        transfers::{Kind, Transfers},
+        trouble::reason,
+    },
+    runtime::Runtime,
+    storage::{
+        disk_records::DiskRecords,
+        snapshots::{SnapshotFile, Snapshots},
+    },
+    types::{Addresses, LogId, Proposal, TypeConfig, Vote},
+};
+
+type Snapshot = SnapshotOf<TypeConfig, Box<SnapshotFile>>;
+
+/// How often the leader looks for members that don't acknowledge anything.
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long to wait for a snapshot before requesting one again. A snapshot that was already in
+/// progress may not cover the barrier.
+const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_millis(500);
+/// The longest pause between two attempts to readmit a member, unless the member restarts in
+/// between. It is long because each attempt may send the whole state.
+const PAUSE_MAX: Duration = Duration::from_secs(8);
+
+/// The failed attempts to readmit a member.
+#[derive(Clone, Copy)]
+struct Attempts {
+    /// The leader's vote and the member's run id, which changes with every restart. If either
+    /// changes, the attempts start over.
+    of: (Vote, u64),
+    barrier: Option<LogId>,
+    pause: Duration,
+    not_before: Instant,
+}
+
+/// The parts of a node that a readmission's snapshot needs.
+pub struct SnapshotSender {
+    pub snapshots: Snapshots,
+    pub transfers: Transfers,
+    pub disks: DiskRecords,
+}
+
+/// The leader's task that readmits members with empty disks.
+pub struct Readmission {
+    /// Provides the membership and the timeouts.
+    pub administrator: Administrator,
+    /// Says whether this member takes part, and from which backup.
+    pub participation: Participation,
+    /// Sends the snapshots.
+    pub sender: SnapshotSender,
+    /// Tells the other members of a new disk.
+    pub sharing: Sharing,
+    /// Once a member has acknowledged nothing for this long, the leader asks whether it awaits
+    /// readmission.
+    pub silence: Duration,
+}
+
+impl Readmission {
+    /// Runs until the member stops.
+    pub async fn run(self) {
+        let mut failed: BTreeMap<u64, Attempts> = BTreeMap::new();
+        while self.administrator.stopping.run(Runtime::sleep(POLL_EVERY)).await.is_some() {
+            let Some(vote) = self.leading_vote() else { continue };
+            let check_member = |(id, addresses)| {
+                let check = self.check_member(vote, id, addresses, failed.get(&id).copied());
+                async move { Some((id, check.await?)) }
+            };
+            let check = join_all(self.silent().into_iter().map(check_member));
+            let Some(checked) = self.administrator.stopping.run(check).await else { return };
+            failed = checked.into_iter().flatten().collect();
+        }
+    }
+
+    /// Returns this member's vote if it is the leader, and isn't quarantined.
+    fn leading_vote(&self) -> Option<Vote> {
+        let metrics = self.administrator.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let takes_part = self.participation.stage() == Stage::TakesPart;
+        (takes_part && metrics.state == ServerState::Leader && metrics.vote.committed).then_some(metrics.vote)
+    }
+
+    /// Members that haven't acknowledged anything lately.
+    fn silent(&self) -> Vec<(u64, Addresses)> {
+        let since = Instant::now().checked_sub(self.silence);
+        let heard = self.administrator.acknowledged(|sent| since.is_none_or(|since| sent >= since));
+        let members = membership(&self.administrator.raft);
+        let nodes = members.nodes().filter(|(id, _)| !heard.contains(id));
+        nodes.map(|(id, addresses)| (*id, addresses.clone())).collect()
+    }
+
+    /// Returns the member's status if it awaits readmission: its disk is empty, or was restored
+    /// from the same backup as this cluster.
+    async fn awaiting(&self, id: u64, addresses: &Addresses) -> Option<StatusResponse> {
+        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
+        let status = Forwarder { pool, to: id, address: &addresses.peer, deadline }.ask_status().await.ok()?;
+        match stage_of(status.stage) {
+            Stage::Blank => Some(status),
+            Stage::Restored if status.backup == self.participation.backup() => Some(status),
+            _ => None,
+        }
+    }
+
+    /// Readmits the member if it awaits readmission and its backoff has passed. Returns the updated
+    /// record of failed attempts, if there are any.
+    async fn check_member(
+        &self,
+        vote: Vote,
+        id: u64,
+        addresses: Addresses,
+        failed: Option<Attempts>,
+    ) -> Option<Attempts> {
+        let Some(StatusResponse { start, .. }) = self.awaiting(id, &addresses).await else { return failed };
+        let mut attempts = failed.filter(|failed| failed.of == (vote, start)).unwrap_or_else(|| {
+            tracing::info!(member = id, "the member doesn't take part yet; it is sent a snapshot first");
+            Attempts { of: (vote, start), barrier: None, pause: POLL_EVERY, not_before: Instant::now() }
+        });
+        if Instant::now() < attempts.not_before {
+            return Some(attempts);
+        }
+        match self.readmit(id, &addresses, &mut attempts).await {
+            Ok(upto) => {
+                tracing::info!(member = id, upto, "the member has everything, and takes part");
+                None
+            }
+            Err(why) => {
+                // Back off only if a barrier exists. Without a barrier no snapshot was sent, so a
+                // retry is cheap, and the cluster may need this member urgently.
+                let pause = if attempts.barrier.is_some() { (attempts.pause * 2).min(PAUSE_MAX) } else { POLL_EVERY };
+                tracing::warn!(member = id, why, next_try_in = ?pause, "the member can't be readmitted yet");
+                Some(Attempts { pause, not_before: Instant::now() + pause, ..attempts })
+            }
+        }
+    }
+
+    /// Makes one attempt to readmit the member. Returns the last index of the snapshot that the
+    /// member received.
+    async fn readmit(&self, id: u64, addresses: &Addresses, attempts: &mut Attempts) -> Result<u64, String> {
+        let (vote, start) = attempts.of;
+        #[cfg(madsim)]
+        plant!(ReadmittedWithoutBarrier if self.readmit_at_once(id, addresses, attempts.of).await? => return Ok(0));
+        let kept = match attempts.barrier {
+            Some(barrier) => self.newest_with(barrier).await?.map(|snapshot| (barrier, snapshot)),
+            None => None,
+        };
+        let (barrier, snapshot) = match kept {
+            Some(kept) => kept,
+            None => {
+                let barrier = *attempts.barrier.insert(self.barrier(vote).await?);
+                (barrier, self.snapshot_with(barrier).await?)
+            }
+        };
+        // Don't send a snapshot with a later leader's entries under this leader's vote.
+        let last = snapshot.meta.last_log_id.filter(|last| last.leader_id <= barrier.leader_id);
+        let last = last.ok_or("another member is now the leader")?;
+        // Ask again: the member may have got its former disk back, and committed the barrier.
+        let status = self.awaiting(id, addresses).await.filter(|status| status.start == start);
+        let disk = status.ok_or("the member has restarted, or doesn't answer")?.disk;
+        self.sharing.publish(DiskRecord { node: id, disk, since: Some(codec::log_id_to(&barrier)) }).await?;
+        self.send(id, addresses, vote, snapshot, start).await?;
+        Ok(last.index)
+    }
+
+    /// Sends the snapshot that readmits the member. `start` identifies the member's process.
+    pub(super) async fn send(
+        &self,
+        id: u64,
+        addresses: &Addresses,
+        vote: Vote,
+        snapshot: Snapshot,
+        start: u64,
+    ) -> Result<(), String> {
+        let (pool, SnapshotSender { snapshots, transfers, disks }) = (&self.administrator.pool, &self.sender);
+        let client = pool.client(&addresses.peer, Lane::Bulk).map_err(|status| reason(&status))?;
+        let header = SnapshotStart {
+            sender: Some(pool.sender(id)),
+            vote: Some(codec::vote_to(&vote)),
+            readmits: start,
+            disks: disks.all(),
+            origin: self.participation.origin(),
+            ..SnapshotStart::default()
+        };
+        // openraft doesn't know of this transfer. If a purge passed the last entry that it has seen
+        // at the member, it would send a snapshot of its own.
+        let transfer = transfers.begin(id, Kind::Readmission, snapshot.meta.last_log_id, is_large(snapshots));
+        let answered = send_snapshot(client, header, snapshots.clone(), snapshot.snapshot).await;
+        let answered = answered.map_err(|status| reason(&status))?;
+        if answered != vote {
+            return Err(format!("the member has seen a newer vote: {answered}"));
+        }
+        transfer.installed(vote);
+        Ok(())
+    }
+
+    /// Proposes an empty entry, and waits until it is committed.
+    async fn barrier(&self, vote: Vote) -> Result<LogId, String> {
+        let entry = Proposal::new(&Entry::default()).map_err(|error| error.to_string())?;
+        let proposed = Runtime::timeout(self.administrator.timeout, self.administrator.raft.client_write(entry)).await;
+        let written = proposed.map_err(|_| "no majority of the other members answers")?;
+        let barrier = written.map_err(|error| error.to_string())?.log_id;
+        let of_vote = barrier.leader_id == vote.leader_id;
+        of_vote.then_some(barrier).ok_or_else(|| "this member now leads in another term".to_owned())
+    }
+
+    /// Returns the newest snapshot, if it includes the entry `barrier`.
+    async fn newest_with(&self, barrier: LogId) -> Result<Option<Snapshot>, String> {
+        let newest = self.administrator.raft.get_snapshot().await.map_err(|error| error.to_string())?;
+        Ok(newest.filter(|newest| newest.meta.last_log_id >= Some(barrier)))
+    }
+
+    /// Returns a snapshot that covers the barrier, and has one built if necessary.
+    async fn snapshot_with(&self, barrier: LogId) -> Result<Snapshot, String> {
+        let raft = &self.administrator.raft;
+        loop {
+            if let Some(newest) = self.newest_with(barrier).await? {
+                return Ok(newest);
+            }
+            self.administrator.expect_leader().map_err(|error| error.to_string())?;
+            let mut metrics = raft.data_metrics();
+            raft.trigger().snapshot().await.map_err(|error| error.to_string())?;
+            let covered = async {
+                while metrics.borrow_and_update().snapshot < Some(barrier) && metrics.changed().await.is_ok() {}
+            };
+            let _ = Runtime::timeout(SNAPSHOT_RETRY_AFTER, covered).await;
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Brings the records of disks to the other members.
+//!
+//! A member exchanges its records with each other member once after its start, and again when they
+//! change. So a cluster at rest sends nothing.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use openraft_rt::AsyncRuntime;
+use ringfence_consensus::Member;
+use ringfence_proto::storage::DiskRecord;
+
+use crate::{
+    admin::Administrator,
+    handle::membership,
+    majority::has_majorities,
+    membership::{participation::Stage, sender_check::Admission},
+    network::forward::Forwarder,
+    runtime::Runtime,
+};
+
+/// The pause before the next attempt to reach the members that may lack a record.
+const RETRY_EVERY: Duration = Duration::from_millis(500);
+
+/// Sends this member's records to the other members, and merges theirs.
+#[derive(Clone)]
+pub struct Sharing {
+    /// Provides the membership and the connections.
+    pub administrator: Administrator,
+    /// Holds the records, and quarantines this member if its own disk was replaced.
+    pub admission: Admission,
+}
+
+impl Sharing {
+    /// Runs until the member stops.
+    pub async fn run(self) {
+        let mut sent = BTreeMap::new();
+        loop {
+            let round = async {
+                self.admission.learn_disks(&[]);
+                // A failed write stops the node.
+                if self.admission.participation.stage() == Stage::TakesPart
+                    && self.admission.disks.store().await.is_ok()
+                {
+                    self.share_news(&mut sent).await;
+                }
+                Runtime::sleep(RETRY_EVERY).await;
+            };
+            let Some(()) = self.administrator.stopping.run(round).await else { return };
+        }
+    }
+
+    /// Makes a record durable on a majority of the voters, not counting the record's member.
+    ///
+    /// # Errors
+    /// The reason why no majority has the record yet.
+    pub async fn publish(&self, record: DiskRecord) -> Result<(), String> {
+        self.admission.disks.merge(&[record]);
+        self.admission.disks.store().await.map_err(|error| error.to_string())?;
+        let voters = membership(&self.administrator.raft).get_joint_config().clone();
+        let others = self.others().filter(|member| member.id != record.node);
+        let mut answers: FuturesUnordered<_> = others.map(|member| self.exchange(member)).collect();
+        let mut have_it = BTreeSet::from([self.admission.node]);
+        while !has_majorities(&have_it, &voters) {
+            have_it.extend(answers.next().await.ok_or("no majority has stored the id of its new disk")?);
+        }
+        Ok(())
+    }
+
+    /// Calls the members that may lack a record. `sent` holds the records that each has confirmed.
+    async fn share_news(&self, sent: &mut BTreeMap<u64, Vec<DiskRecord>>) {
+        let records = self.admission.disks.all();
+        let behind: Vec<Member> = self.others().filter(|member| sent.get(&member.id) != Some(&records)).collect();
+        let reached = join_all(behind.into_iter().map(|member| self.exchange(member))).await;
+        sent.extend(reached.into_iter().flatten().map(|id| (id, records.clone())));
+    }
+
+    fn others(&self) -> impl Iterator<Item = Member> {
+        self.administrator.members().into_iter().filter(|member| member.id != self.admission.node)
+    }
+
+    /// Returns the member's id if it has answered.
+    async fn exchange(&self, member: Member) -> Option<u64> {
+        let (pool, deadline) = (&self.administrator.pool, self.administrator.patience);
+        let forwarder = Forwarder { pool, to: member.id, address: &member.peer_address, deadline };
+        let theirs = forwarder.share_disks(self.admission.disks.all()).await?;
+        self.admission.learn_disks(&theirs);
+        Some(member.id)
+    }
+}

@@ -1,0 +1,138 @@
+//! Refuses messages that come from another cluster or are addressed to another member, before Raft
+//! sees them. A message can also show that this member's disk was replaced.
+
+use std::time::Duration;
+
+use ringfence_consensus::AlarmKind;
+use ringfence_proto::{peer as pb, storage::DiskRecord};
+use tonic::Status;
+
+use super::foreign_history::ForeignHistory;
+use super::participation::{Participation, Stage};
+use crate::{
+    alarms::{Alarms, alarm},
+    storage::{disk_records::DiskRecords, identity::InstanceId},
+};
+
+/// How long the alarm about a member of another cluster instance stays raised after the last
+/// contact with that member. Members contact each other twice a second.
+const ALARM_LASTS: Duration = Duration::from_secs(10);
+
+/// Checks the senders of messages.
+#[derive(Clone)]
+pub struct Admission {
+    /// The cluster id that requests must carry.
+    pub cluster: u64,
+    /// The node id to which requests must be addressed.
+    pub node: u64,
+    /// The cluster's instance id, as this member has stored it.
+    pub instance: InstanceId,
+    /// Says which disks were replaced.
+    pub disks: DiskRecords,
+    /// Notified when a sender proves that the cluster already exists.
+    pub participation: Participation,
+    /// Used to raise an alarm when a sender belongs to another cluster instance.
+    pub alarms: Alarms,
+    /// Refuses entries that contradict this member's committed ones.
+    pub foreign_history: ForeignHistory,
+}
+
+impl Admission {
+    /// Checks that a request comes from the same cluster and instance, and is addressed to this
+    /// member.
+    ///
+    /// # Errors
+    /// `FAILED_PRECONDITION`, with a message that names the expected and the actual ids.
+    pub fn check(&self, sender: Option<&pb::Sender>) -> Result<(), Status> {
+        let sender = self.check_names(sender)?;
+        if let Some(message) = self.other_instance(sender.node, sender.instance) {
+            return Err(Status::failed_precondition(message));
+        }
+        let founding = self.instance.founding();
+        if founding != sender.founding && founding != 0 && sender.founding != 0 {
+            return Err(Status::failed_precondition(format!(
+                "members {} and {} belong to two clusters that were restored separately",
+                self.node, sender.node
+            )));
+        }
+        if !self.may_be_foreign(sender) {
+            self.learn_disks(sender.to_disk.as_slice());
+        } else if sender.to_disk.is_some_and(|record| self.disks.would_replace_own(&record)) {
+            return Err(Status::failed_precondition("the sender knows another disk of this member"));
+        }
+        Ok(())
+    }
+
+    /// Whether the sender doesn't know its instance yet, although this member does. Its records of
+    /// disks may then be those of another cluster, and must not quarantine a member of this one.
+    pub fn may_be_foreign(&self, sender: &pb::Sender) -> bool {
+        sender.instance == 0 && self.instance.get() != 0
+    }
+
+    /// Merges another member's records, and quarantines this member if its disk was replaced. A
+    /// member that awaits readmission ignores them, because its disk is about to become the newest.
+    pub fn learn_disks(&self, records: &[DiskRecord]) {
+        if !matches!(self.participation.stage(), Stage::TakesPart | Stage::Founding) {
+            return;
+        }
+        self.disks.merge(records);
+        if self.disks.is_own_replaced() {
+            self.quarantine(
+                "it runs on a disk that was replaced, and lacks what the member has acknowledged since. It neither serves \
+                 nor votes. Stop it, and start it on its newest data directory or an empty one",
+            );
+        }
+    }
+
+    /// Makes this member stop serving and voting, also after a restart, and raises the alarm.
+    pub fn quarantine(&self, why: &str) {
+        let alarm = alarm(AlarmKind::Quarantined, format!("member {} is quarantined: {why}", self.node));
+        self.participation.quarantine_for(alarm.message.clone(), alarm.since);
+        self.alarms.raise(self.node, alarm);
+    }
+
+    /// Checks the cluster id and the node id like [`Self::check`], but accepts any instance id.
+    ///
+    /// # Errors
+    /// See [`Self::check`].
+    pub fn check_names<'a>(&self, sender: Option<&'a pb::Sender>) -> Result<&'a pb::Sender, Status> {
+        let Self { cluster, node, .. } = self;
+        let sender = sender.ok_or_else(|| Status::invalid_argument("the request doesn't name its sender"))?;
+        if sender.cluster != *cluster {
+            return Err(Status::failed_precondition(format!(
+                "this is a member of cluster {cluster:016x}, and the request is from node {} of cluster {:016x}",
+                sender.node, sender.cluster
+            )));
+        }
+        if sender.to != *node {
+            return Err(Status::failed_precondition(format!(
+                "this is node {node}, and the request is for node {}: an address is wrong",
+                sender.to
+            )));
+        }
+        // If the sender has an instance id, the cluster already exists, because only a leader can
+        // create that id.
+        if sender.instance != 0 && self.instance.get() == 0 {
+            self.participation.note_contact(sender.node);
+        }
+        Ok(sender)
+    }
+
+    /// Checks whether `member` belongs to a different cluster with the same name. If so, raises an
+    /// alarm and returns the alarm's message.
+    pub fn other_instance(&self, member: u64, instance: u64) -> Option<String> {
+        let (node, own) = (self.node, self.instance.get());
+        #[cfg(madsim)]
+        let own = if ringfence_probes::plant!(InstanceNotCompared) { instance } else { own };
+        if own == instance || own == 0 || instance == 0 {
+            return None;
+        }
+        let message = format!(
+            "members {node} and {member} belong to two clusters of one name (instances {own:016x} and {instance:016x}), and \
+             refuse each other. Neither cluster has the other's writes. Stop the member of the wrong cluster. To bring it \
+             back, move its data directory away and start it with join = true"
+        );
+        self.alarms.raise_for(ALARM_LASTS, member, alarm(AlarmKind::OtherInstance, message.clone()));
+        Some(message)
+    }
+}

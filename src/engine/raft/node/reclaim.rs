@@ -1,0 +1,156 @@
+//! Frees a member's own disk space when that runs short.
+//!
+//! Normally only new entries lead to a snapshot and a purge, and a full member takes no entries.
+//! So this task gives up everything that the member can do without: the older snapshot, the entries
+//! that a snapshot covers, and the unused parts of the log's file. It begins as soon as a snapshot
+//! would cut into the reserve, because a little later the snapshot might not fit at all.
+
+use std::{io, sync::Arc, time::Duration};
+
+use openraft_rt::{AsyncRuntime, WatchReceiver};
+use ringfence_core::query::Stats;
+use ringfence_replica::{Replica, Stopping, blocking};
+
+use crate::{
+    DataPlace, NodeSettings,
+    handle::Raft,
+    runtime::Runtime,
+    storage::{
+        disk::{self, Disk},
+        free_space::FreeSpace,
+        log_store::LogStore,
+        snapshots::{Snapshots, files::RealFiles},
+    },
+};
+
+/// The free space with which a member can start, and rewrite a purged log.
+pub const START_BYTES: u64 = 8 << 20;
+/// A full member leaves a smaller log alone: sled's file soon has this size again.
+const LOG_BYTES_MIN: u64 = 12 << 20;
+/// A member that still takes writes waits for a larger log, because each round costs a snapshot.
+const LOG_BYTES_EARLY: u64 = 48 << 20;
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// The pause after a round that didn't shrink the log. Each round reads a whole snapshot.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+/// How long a round waits for a snapshot or a purge. A leader delays a purge while it sends the
+/// entries.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Removes the spare snapshots of a member that has stopped for lack of space. This call blocks.
+pub fn while_stopped(settings: &NodeSettings) {
+    let DataPlace::Directory(directory) = &settings.data else { return };
+    let place = directory.join("snapshots");
+    let remove = || {
+        let _lock = disk::lock(directory).map_err(io::Error::other)?;
+        let (snapshots, _) = Snapshots::open(Arc::new(RealFiles::open(&place)?), settings.cluster)?;
+        snapshots.remove_unfinished()?;
+        snapshots.keep_only_newest()
+    };
+    if place.is_dir()
+        && let Err(error) = remove()
+    {
+        tracing::warn!(%error, "the older snapshot can't be removed");
+    }
+}
+
+/// Starts the task, which runs until the node stops.
+pub(crate) fn start(disk: &Disk, raft: Raft, replica: Arc<Replica>, stopping: Stopping) {
+    let (log, snapshots, space) = (disk.log.clone(), disk.snapshots.clone(), disk.free_space.clone());
+    let reclaimer = Reclaimer { raft, replica, log, snapshots, space };
+    Runtime::spawn(async move { stopping.run(reclaimer.run()).await });
+}
+
+struct Reclaimer {
+    raft: Raft,
+    replica: Arc<Replica>,
+    log: LogStore,
+    snapshots: Snapshots,
+    space: FreeSpace,
+}
+
+impl Reclaimer {
+    async fn run(&self) {
+        loop {
+            Runtime::sleep(POLL_EVERY).await;
+            if !self.is_due().await {
+                continue;
+            }
+            let (log_bytes, free_before) = (self.log.disk_bytes(), self.space.free_bytes());
+            if let Err(error) = self.round().await {
+                tracing::warn!(%error, "this member can't free its own disk space");
+            }
+            let free = self.space.refresh().await;
+            if free > free_before {
+                tracing::info!(free_before, free, "disk space is short, so this member trimmed its log and snapshots");
+            }
+            if self.log.disk_bytes() >= log_bytes && self.is_due().await {
+                Runtime::sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    fn state_bytes(&self) -> u64 {
+        self.replica.read(&Stats).map_or(0, |stats| stats.bytes)
+    }
+
+    async fn is_due(&self) -> bool {
+        if self.space.is_full() {
+            return self.log.disk_bytes() > LOG_BYTES_MIN || self.snapshots.read_previous_covered().await.is_some();
+        }
+        !self.space.holds(self.state_bytes()) && self.log.disk_bytes() > LOG_BYTES_EARLY
+    }
+
+    async fn round(&self) -> io::Result<()> {
+        // Make room for the new snapshot first.
+        self.keep_one_snapshot().await?;
+        self.space.refresh().await;
+        self.space.lend_reserve(true);
+        self.snapshot().await;
+        self.space.lend_reserve(false);
+        if let Some(covered) = self.keep_one_snapshot().await? {
+            self.log.keep_above(covered);
+            if !self.purge(covered).await? {
+                // A member that falls ever further behind would delay the purge for ever.
+                self.log.stop_sending_up_to(covered);
+                self.purge(covered).await?;
+            }
+        }
+        self.log.shrink(self.space.refresh().await).await
+    }
+
+    /// Returns whether the purge was done in time.
+    async fn purge(&self, last: u64) -> io::Result<bool> {
+        let is_purged = || self.log.purged() >= Some(last);
+        self.raft.trigger().purge_log(last).await.map_err(io::Error::other)?;
+        wait_for(is_purged).await;
+        Ok(is_purged())
+    }
+
+    async fn keep_one_snapshot(&self) -> io::Result<Option<u64>> {
+        let snapshots = self.snapshots.clone();
+        blocking(move || snapshots.keep_only_newest()).await?
+    }
+
+    /// Writes a snapshot of all applied entries, if there is none and it fits.
+    async fn snapshot(&self) {
+        let newest = || self.raft.data_metrics().borrow_watched().snapshot;
+        let before = newest();
+        let applied = self.raft.data_metrics().borrow_watched().last_applied;
+        if before < applied
+            && self.space.holds_snapshot(self.state_bytes())
+            && self.raft.trigger().snapshot().await.is_ok()
+        {
+            wait_for(|| newest() > before).await;
+        }
+    }
+}
+
+/// Waits for a step, at most for [`STEP_TIMEOUT`]. The next round makes up for a late one.
+async fn wait_for(is_done: impl Fn() -> bool + Send + Sync) {
+    let done = async {
+        while !is_done() {
+            Runtime::sleep(POLL_EVERY / 10).await;
+        }
+    };
+    let _ = Runtime::timeout(STEP_TIMEOUT, done).await;
+}

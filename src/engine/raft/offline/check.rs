@@ -1,0 +1,335 @@
+//! Checks a data directory offline: its identity, log, marks and snapshots.
+//!
+//! The check changes nothing in the directory. sled writes to a database when opening it, so the
+//! check opens a copy of the log. After finding damage, the check continues and reads everything
+//! that is readable. The server uses the same code to decide whether it may start on a directory.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io,
+    path::{Path, PathBuf},
+};
+
+use ringfence_core::query::Stats;
+use ringfence_proto::storage as pb;
+
+use crate::{
+    StartError,
+    storage::{
+        backends::{Flaw, Mark, disk::DiskEngine},
+        disk::{
+            self, directory, misplaced,
+            verdict::{self, Contents, Verdict},
+        },
+        log_store::scan::{self, Scan},
+        snapshots::{SUFFIX, format},
+    },
+};
+
+/// Advice for a directory on which a server refuses to start.
+pub const REPLACE: &str = crate::errors::REMEDY;
+/// Advice for a damaged snapshot when another snapshot is intact.
+const SPARE: &str = "nothing is lost: the server starts from another snapshot and the log, and renames this file when it \
+                     writes the next snapshot. Check the disk";
+/// Advice for a quarantined member's directory.
+const QUARANTINE: &str = "move the directory away, and start the member with an empty one. Keep this one: it may hold \
+                          acknowledged writes that the cluster has lost";
+
+/// The reason why the check couldn't run. The error's message tells the operator what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    /// The path isn't a data directory.
+    #[error("{path} is not the data directory of a member: {what}; pass the directory that is set as data_dir", path = .path.display())]
+    NotData {
+        /// The path to check.
+        path: PathBuf,
+        /// The part of a data directory that is missing.
+        what: String,
+    },
+    /// A running server has the directory open.
+    #[error(transparent)]
+    InUse(StartError),
+    /// This user may not read the directory.
+    #[error("{path}: this user may not read it; check it as root, or as the user that the server runs as", path = .0.display())]
+    Denied(PathBuf),
+    /// A file can't be read, or the log can't be copied.
+    #[error("{path}: {error}; check that it may be read, and that there is space for the copy (set TMPDIR to use another directory)", path = .path.display())]
+    Io {
+        /// The file that caused the error.
+        path: PathBuf,
+        /// The operating system's error.
+        error: io::Error,
+    },
+}
+
+impl CheckError {
+    fn of(path: &Path, error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::PermissionDenied => Self::Denied(path.to_owned()),
+            _ => Self::Io { path: path.to_owned(), error },
+        }
+    }
+}
+
+/// Damage that the check found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// The file.
+    pub file: PathBuf,
+    /// A description of the damage, with its index or byte offset.
+    pub what: String,
+    /// Advice for the operator.
+    pub next: &'static str,
+}
+
+/// An intact snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    /// The file's name.
+    pub name: String,
+    /// The index of the last entry that the snapshot covers.
+    pub index: u64,
+    /// The revision of the snapshot's state.
+    pub revision: u64,
+    /// The number of keys in the snapshot.
+    pub keys: u64,
+    /// The file's size in bytes.
+    pub bytes: u64,
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    /// The directory holds no data yet: the very first start was interrupted, and the next start
+    /// begins from scratch.
+    pub unused: bool,
+    /// The cluster's id; 0 if that can't be read.
+    pub cluster: u64,
+    /// The node's id; 0 if that can't be read.
+    pub node: u64,
+    /// The size of the log's temporary copy, in bytes.
+    pub copied_bytes: u64,
+    /// The number of entries in the log.
+    pub entries: u64,
+    /// The index of the last entry, even if it was purged; 0 if there is none.
+    pub last_index: u64,
+    /// The term of the stored vote.
+    pub term: u64,
+    /// The index of the last purged entry.
+    pub purged_index: u64,
+    /// The intact snapshots, oldest first.
+    pub snapshots: Vec<Snapshot>,
+    /// Whether a server would refuse to start on this directory. A server still starts if the
+    /// member is quarantined, or if the only damage is in a snapshot that the server doesn't need.
+    pub refused: bool,
+    /// Whether the member is quarantined. If so, a server starts on this directory, but neither
+    /// serves clients nor votes.
+    pub quarantined: bool,
+    /// The damage found.
+    pub damage: Vec<Damage>,
+}
+
+/// Checks a data directory. The log is copied into the directory `copies`. This call blocks.
+///
+/// # Errors
+/// See [`CheckError`]. Damage is listed in the report, not returned as an error.
+///
+/// # Panics
+/// sled panics on some kinds of damage. Call this function in a separate process.
+pub fn check(directory: &Path, copies: &Path) -> Result<Report, CheckError> {
+    examine(directory, copies).map(|examined| examined.report)
+}
+
+/// A checked directory.
+pub(crate) struct Examined {
+    /// The result.
+    pub report: Report,
+    /// The open copy of the log; `None` if the log is damaged.
+    pub log: Option<DiskEngine>,
+    /// The directory's lock file, which keeps servers from starting on the directory.
+    pub lock: Option<File>,
+}
+
+/// Checks a directory like [`check`]. Also returns the directory's lock and the open log, for a
+/// caller that reads the data afterwards.
+pub(crate) fn examine(directory: &Path, copies: &Path) -> Result<Examined, CheckError> {
+    let own = contents(directory)?;
+    let lock = lock(directory)?;
+    let mut report = Report::default();
+    if own.contains(&directory::RESTORING) {
+        let what = "a restore into this directory was cut off".to_owned();
+        let next = "empty the directory, and restore again";
+        report.damage.push(Damage { file: directory.join(directory::RESTORING), what, next });
+        return Ok(Examined { report: Report { refused: true, ..report }, log: None, lock });
+    }
+    report.copied_bytes = copy_log(directory, copies)?;
+    let log = verdict::expect_files(directory).and_then(|()| read_log(&copies.join("log"), &mut report));
+    let unreadable = check_snapshots(directory, &mut report)?;
+    let covered = report.snapshots.iter().map(|snapshot| snapshot.index).max();
+    let verdict = match &log {
+        Ok((_, identity, scan)) => {
+            let contents = Contents { identity: identity.as_ref(), log: scan, covered, unreadable: unreadable.last() };
+            contents.verdict(directory)
+        }
+        Err(error) => Verdict::Refused(in_original(error, copies, directory)),
+    };
+    report.unused = verdict == Verdict::Empty;
+    if report.unused {
+        expect_in_place(directory)?;
+    }
+    if let Verdict::Refused(Flaw { file, what }) = verdict {
+        report.refused = true;
+        report.damage.push(Damage { file, what, next: REPLACE });
+    }
+    if report.quarantined {
+        let what = match &log {
+            Ok((_, Some(identity), _)) if !identity.quarantine_reason.is_empty() => identity.quarantine_reason.clone(),
+            _ => "its member is quarantined, because its state differs from the majority's".to_owned(),
+        };
+        report.damage.push(Damage { file: directory.to_owned(), what, next: QUARANTINE });
+    }
+    for Flaw { file, what } in unreadable {
+        if report.damage.iter().all(|known| known.file != file) {
+            report.damage.push(Damage { file, what, next: if report.refused { REPLACE } else { SPARE } });
+        }
+    }
+    Ok(Examined { report, log: log.ok().map(|(engine, ..)| engine), lock })
+}
+
+/// Returns the names of the files and subdirectories that a member created in the directory.
+fn contents(directory: &Path) -> Result<Vec<&'static str>, CheckError> {
+    let not_data = |what: &str| CheckError::NotData { path: directory.to_owned(), what: what.to_owned() };
+    match directory::contents(directory) {
+        Ok((own, None)) if own.is_empty() => Err(not_data("it is empty")),
+        Ok((own, _)) if own.is_empty() => {
+            expect_in_place(directory).and(Err(not_data("no server has ever started in it")))
+        }
+        Ok((own, _)) => Ok(own),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(not_data("it isn't there")),
+        Err(error) if error.kind() == io::ErrorKind::NotADirectory => Err(not_data("it is not a directory")),
+        Err(error) => Err(CheckError::of(directory, error)),
+    }
+}
+
+/// Checks that no member's files lie below or above a directory that holds no data itself.
+fn expect_in_place(directory: &Path) -> Result<(), CheckError> {
+    let Some(found) = misplaced::member_data(directory) else { return Ok(()) };
+    Err(CheckError::NotData {
+        path: directory.to_owned(),
+        what: format!("a member's files are in {}", found.display()),
+    })
+}
+
+/// Converts an error about the log's temporary copy into a `Flaw` that names the original file
+/// instead of the copy.
+fn in_original(error: &io::Error, copies: &Path, directory: &Path) -> Flaw {
+    let (copy, log) = (copies.join("log"), directory.join("log"));
+    let flaw = Flaw::of(error, &log.join("db")).unwrap_or_else(|| Flaw::new(&log.join("db"), &error.to_string()));
+    let rename = |text: String| text.replace(&copy.display().to_string(), &log.display().to_string());
+    Flaw { file: rename(flaw.file.display().to_string()).into(), what: rename(flaw.what) }
+}
+
+/// Locks the directory so that no server starts during the check. Never creates the lock file: if
+/// that file doesn't exist, no server can be running.
+pub(crate) fn lock(directory: &Path) -> Result<Option<File>, CheckError> {
+    let path = directory.join(directory::LOCK);
+    let file = match File::open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened.map_err(|error| CheckError::of(&path, error))?,
+    };
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Err(CheckError::InUse(StartError::InUse { path: directory.to_owned() })),
+        Err(TryLockError::Error(error)) => Err(CheckError::of(&path, error)),
+    }
+}
+
+/// Copies the log's files, skipping any that don't exist. Returns their total size in bytes.
+fn copy_log(directory: &Path, copies: &Path) -> Result<u64, CheckError> {
+    let mut bytes = 0;
+    for name in ["log", "log.tail", "log.synced"] {
+        let (from, to) = (directory.join(name), copies.join(name));
+        if from.is_dir() {
+            bytes += copy_all(&from, &to)?;
+        } else if from.exists() {
+            bytes += copy_file(&from, &to)?;
+        }
+    }
+    Ok(bytes)
+}
+
+fn copy_all(from: &Path, to: &Path) -> Result<u64, CheckError> {
+    let at = |error| CheckError::of(from, error);
+    fs::create_dir_all(to).map_err(at)?;
+    let mut bytes = 0;
+    for entry in fs::read_dir(from).map_err(at)? {
+        let entry = entry.map_err(at)?;
+        let (path, copy) = (entry.path(), to.join(entry.file_name()));
+        bytes += if path.is_dir() { copy_all(&path, &copy)? } else { copy_file(&path, &copy)? };
+    }
+    Ok(bytes)
+}
+
+fn copy_file(from: &Path, to: &Path) -> Result<u64, CheckError> {
+    // Don't use `fs::copy`: it preserves permissions, and the copy must be writable even if the
+    // original is read-only.
+    let copied = File::open(from).and_then(|mut input| io::copy(&mut input, &mut File::create(to)?));
+    copied.map_err(|error| CheckError::of(from, error))
+}
+
+/// Opens the log's copy, and checks its marks and records.
+fn read_log(copy: &Path, report: &mut Report) -> io::Result<(DiskEngine, Option<pb::Identity>, Scan)> {
+    let engine = DiskEngine::open(copy)?;
+    let identity = scan::mark::<pb::Identity>(&engine, Mark::Identity)?;
+    if let Some(identity) = &identity {
+        if identity.format > disk::FORMAT {
+            let (found, newest) = (identity.format, disk::FORMAT);
+            let what = format!("it has format {found}, and this version reads up to {newest}; run the newer version");
+            return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+        }
+        (report.cluster, report.node) = (identity.cluster, identity.node);
+        report.quarantined = identity.quarantined_wall_ms != 0;
+    }
+    let scan = Scan::of(&engine)?;
+    report.term = scan.vote.map_or(0, |vote| vote.leader_id.term);
+    report.purged_index = scan.purged.map_or(0, |purged| purged.index);
+    report.last_index = scan.end().unwrap_or(0);
+    report.entries = scan.last.map_or(0, |last| last.index + 1 - scan.first());
+    Ok((engine, identity, scan))
+}
+
+/// Adds the intact snapshots to the report, and returns the flaws of the damaged snapshots, oldest
+/// first.
+fn check_snapshots(directory: &Path, report: &mut Report) -> Result<Vec<Flaw>, CheckError> {
+    let place = directory.join("snapshots");
+    let at = |error| CheckError::of(&place, error);
+    let mut names = Vec::new();
+    if place.is_dir() {
+        for entry in fs::read_dir(&place).map_err(at)? {
+            names.extend(entry.map_err(at)?.file_name().into_string().ok().filter(|name| name.ends_with(SUFFIX)));
+        }
+    }
+    names.sort();
+    let mut damaged = Vec::new();
+    for name in names {
+        let file = place.join(&name);
+        match check_snapshot(&file, report.cluster) {
+            Ok(snapshot) => report.snapshots.push(Snapshot { name, ..snapshot }),
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(at(error)),
+            Err(error) => damaged.push(Flaw::new(&file, &error.to_string())),
+        }
+    }
+    Ok(damaged)
+}
+
+fn check_snapshot(file: &Path, cluster: u64) -> io::Result<Snapshot> {
+    let input = File::open(file)?;
+    let bytes = input.metadata()?.len();
+    let (found, meta, state) = format::read_any(&mut io::BufReader::new(input))?;
+    if cluster != 0 {
+        format::expect_cluster(found, cluster)?;
+    }
+    let stats = state.read(&Stats).map_err(io::Error::other)?;
+    let index = meta.last_log_id.map_or(0, |last| last.index);
+    Ok(Snapshot { name: String::new(), index, revision: stats.revision, keys: stats.keys, bytes })
+}

@@ -1,0 +1,111 @@
+//! Reads the state of a stopped member, for a restore when a majority of disks is gone.
+//!
+//! The whole log is applied, committed or not, because the member can't know which of its last
+//! entries were acknowledged to clients. Applying an unacknowledged entry is harmless: a client
+//! must expect that an unanswered write may have taken effect.
+
+use std::{
+    fs::{self, File, Metadata},
+    io::{self, BufReader},
+    path::Path,
+    time::UNIX_EPOCH,
+};
+
+use ringfence_codec::backup_etcd::Restored as Found;
+use ringfence_core::{State, levels::LEVEL_NEWEST, query::Stats};
+use ringfence_proto::storage::BackupHeader;
+
+use super::{
+    error::{RestoreError, unreadable},
+    file_copy::{FileCopy, Replayed},
+};
+use crate::{
+    offline::check::{self, Examined},
+    storage::{backends::LogEngine, log_store::scan::Scan, snapshots::format},
+    types::{LogId, Payload},
+};
+
+/// Reads the data directory `source` without changing it. The directory's log is copied into
+/// `scratch`.
+pub fn read_directory(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
+    // sled may panic on a torn copy, so don't let it try.
+    if let Some(found) = read_copy(source, true)? {
+        return Ok(found);
+    }
+    match read_whole(source, scratch) {
+        Err(refusal @ RestoreError::Incomplete { .. }) => read_copy(source, false)?.ok_or(refusal),
+        read => read,
+    }
+}
+
+/// Reads `source` as a file copy, if [`FileCopy::is_torn`] equals `is_torn`. A directory that isn't
+/// torn has no reason to lack entries, so it is taken only if it has them all.
+fn read_copy(source: &Path, is_torn: bool) -> Result<Option<Found>, RestoreError> {
+    let _lock = check::lock(source)?;
+    let Some(copy) = FileCopy::open(source).filter(|copy| copy.is_torn == is_torn) else { return Ok(None) };
+    let Some(Replayed { state, wall_ms, snapshot, .. }) = copy.replay().filter(|it| is_torn || it.is_complete) else {
+        return Ok(None);
+    };
+    let mut found = fs::metadata(snapshot.unwrap_or_else(|| source.join("log.synced")))
+        .and_then(|file| found(copy.identity.cluster, copy.identity.node, &file, state))
+        .map_err(|error| unreadable(source.to_owned(), error))?;
+    found.header.taken_wall_ms = wall_ms.unwrap_or(found.header.taken_wall_ms);
+    Ok(Some(found))
+}
+
+/// Reads a directory on which its member could start.
+fn read_whole(source: &Path, scratch: &Path) -> Result<Found, RestoreError> {
+    let copies = tempfile::tempdir_in(scratch).map_err(|error| RestoreError::Io { path: scratch.to_owned(), error })?;
+    let Examined { report, log, lock: _lock } = check::examine(source, copies.path())?;
+    let Some(log) = log.filter(|_| !report.refused && !report.unused) else {
+        let damage = report.damage.into_iter().next().map(|damage| (damage.file, damage.what));
+        let (file, what) = damage.unwrap_or_else(|| (source.to_owned(), "nothing is stored there".to_owned()));
+        return Err(RestoreError::Incomplete { file, what });
+    };
+    let read = || {
+        let (mut covered, mut state) = (None, State::default());
+        if let Some(newest) = report.snapshots.last() {
+            let mut input = BufReader::new(File::open(source.join("snapshots").join(&newest.name))?);
+            let (_, meta, snapshot) = format::read_any(&mut input)?;
+            (covered, state) = (meta.last_log_id, snapshot);
+        }
+        apply_log(&log, covered, &mut state)?;
+        found(report.cluster, report.node, &fs::metadata(source.join("log.synced"))?, state)
+    };
+    read().map_err(|error| unreadable(source.to_owned(), error))
+}
+
+/// Reads one snapshot file.
+pub fn read_snapshot(mut input: BufReader<File>) -> io::Result<Found> {
+    let (cluster, _, state) = format::read_any(&mut input)?;
+    found(cluster, 0, &input.get_ref().metadata()?, state)
+}
+
+/// Applies the entries after `covered`, which is the last entry in the snapshot.
+fn apply_log(log: &dyn LogEngine, covered: Option<LogId>, state: &mut State) -> io::Result<()> {
+    // A crash during the installation of a leader's snapshot may leave old entries that the
+    // snapshot supersedes. Those must not be applied.
+    let mut is_superseded = false;
+    Scan::visiting(log, |entry| match (covered, entry.payload) {
+        (Some(last), _) if entry.log_id.index <= last.index => {
+            is_superseded = entry.log_id.index == last.index && entry.log_id != last;
+        }
+        (_, Payload::Normal(proposal)) if !is_superseded => drop(state.apply(&proposal.entry)),
+        _ => {}
+    })
+    .map(drop)
+}
+
+/// Builds a backup header for this state. `file` is the most recently written file, so its
+/// modification time gives the state's age.
+fn found(cluster: u64, node: u64, file: &Metadata, state: State) -> io::Result<Found> {
+    let stats = state.read(&Stats).map_err(io::Error::other)?;
+    if stats.level > LEVEL_NEWEST {
+        let what = format!("it uses feature level {}, and this version understands {LEVEL_NEWEST}", stats.level);
+        return Err(io::Error::new(io::ErrorKind::Unsupported, what));
+    }
+    let taken_wall_ms = file.modified()?.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64);
+    let header =
+        BackupHeader { cluster, node, revision: stats.revision, taken_wall_ms, stale: true, ..BackupHeader::default() };
+    Ok(Found { header, state, without_password: Vec::new() })
+}

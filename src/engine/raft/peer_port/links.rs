@@ -1,0 +1,81 @@
+//! Accepts links from other members, and passes their messages to the peer service.
+
+use std::{io, sync::Arc};
+
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt, future};
+use openraft_rt::AsyncRuntime;
+use ringfence_link::{Kind, Wire, preface, watch_over};
+use ringfence_listen::{Connection, limits::HANDSHAKE_TIMEOUT};
+use ringfence_proto::peer::{self as pb, link_ask::Ask, link_reply::Reply, peer_server::Peer};
+use tokio::{sync::oneshot, task::JoinSet};
+use tokio_util::codec::{FramedRead, FramedWrite};
+use tonic::{Request, Response, Status};
+
+use super::service::PeerService;
+use crate::network::link::{SILENCE_MAX, asks::answering, end, frames};
+use crate::{network::append::until, runtime::Runtime};
+
+/// Serves the incoming connections that are links, and returns the other connections for the gRPC
+/// server. Dropping the returned stream closes the links.
+pub fn beside_http(
+    incoming: impl Stream<Item = io::Result<Connection>>,
+    service: Arc<PeerService>,
+) -> impl Stream<Item = io::Result<Connection>> {
+    let mut links = JoinSet::new();
+    incoming.filter_map(move |connection| {
+        while links.try_join_next().is_some() {}
+        future::ready(match connection {
+            Ok(link) if link.is_link() => {
+                links.spawn(serve(link, service.clone()));
+                None
+            }
+            other => Some(other),
+        })
+    })
+}
+
+async fn serve(mut connection: Connection, service: Arc<PeerService>) {
+    let agreed = async {
+        watch_over(connection.tcp(), SILENCE_MAX)?;
+        preface::agree(&mut connection, &[Kind::Log, Kind::Asks]).await
+    };
+    match Runtime::timeout(HANDSHAKE_TIMEOUT, agreed).await {
+        Ok(Ok(Some(Kind::Log))) => serve_log(connection, service).await,
+        Ok(Ok(Some(_))) => answering(connection, move |ask| answer(service.clone(), ask).boxed()).await,
+        Ok(Ok(None)) => tracing::debug!("refused a link of a kind that members don't use"),
+        Ok(Err(error)) => tracing::debug!(%error, "the link's handshake failed"),
+        Err(_) => tracing::debug!("the link's handshake timed out"),
+    }
+}
+
+/// Serves the follower's end of a replication link until it closes.
+async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
+    let (reading, writing) = tokio::io::split(wire);
+    let requests = FramedRead::new(reading, frames::<pb::LinkAnswer, pb::AppendRequest>());
+    // End the stream of requests when the stream of answers is dropped. This must be explicit,
+    // because openraft drives the two streams in separate tasks.
+    let (_answering, given_up) = oneshot::channel();
+    let answers = service.answers_to(until(given_up, requests.err_into::<tonic::Status>())).map(|answer| {
+        use pb::link_answer::Answer;
+        let answer = answer.map_or_else(|status| Answer::End(end(&status)), Answer::Response);
+        Ok(pb::LinkAnswer { answer: Some(answer) })
+    });
+    let writing = FramedWrite::new(writing, frames::<pb::LinkAnswer, pb::AppendRequest>());
+    if let Err(error) = answers.forward(writing).await {
+        tracing::debug!(%error, "a replication link broke off");
+    }
+}
+
+async fn answer(service: Arc<PeerService>, ask: pb::LinkAsk) -> pb::LinkReply {
+    let reply = match ask.ask {
+        Some(Ask::Append(request)) => reply(service.append(Request::new(request)).await, Reply::Append),
+        Some(Ask::Propose(request)) => reply(service.propose(Request::new(request)).await, Reply::Propose),
+        Some(Ask::ReadIndex(request)) => reply(service.read_index(Request::new(request)).await, Reply::ReadIndex),
+        None => Reply::End(end(&Status::unimplemented("the call comes from a newer version"))),
+    };
+    pb::LinkReply { call: ask.call, reply: Some(reply) }
+}
+
+fn reply<T>(answer: Result<Response<T>, Status>, reply: impl FnOnce(T) -> Reply) -> Reply {
+    answer.map_or_else(|status| Reply::End(end(&status)), |answer| reply(answer.into_inner()))
+}

@@ -1,0 +1,482 @@
+//! Implements the network traits through which openraft sends messages to other members.
+
+use std::{
+    future::Future,
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
+
+use futures::{FutureExt, Stream, StreamExt, future::try_join};
+use openraft::{
+    AnyError, OptionalSend,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    },
+    type_config::alias::SnapshotOf,
+};
+use openraft_rt::{AsyncRuntime, BoxFuture, BoxStream};
+use ringfence_consensus::AlarmKind;
+use ringfence_proto::peer as pb;
+use tonic::{Status, transport::Channel};
+
+use super::{heartbeats::Heartbeats, search::Search};
+use crate::network::{
+    append, ask, convert,
+    forward::Forwarder,
+    ping::passes_large,
+    pool::{Lane, Pool},
+    snapshot::{is_large, send_snapshot},
+    transfers::{Kind, Transfers},
+    trouble::reason,
+};
+use crate::{
+    alarms::{Alarms, alarm},
+    codec,
+    membership::participation::{Participation, Stage, stage_of},
+    runtime::{Runtime, without_outer_timeout},
+    storage::{
+        disk_records::DiskRecords,
+        snapshots::{SnapshotFile, Snapshots},
+    },
+    types::{Addresses, LogId, TypeConfig, Vote},
+};
+
+type RpcError = RPCError<TypeConfig>;
+
+/// The initial backoff after a stream opened successfully and then failed. If a stream fails to
+/// open, the retry limiter delays the next attempt instead.
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+/// The longest backoff.
+const BACKOFF_MAX: Duration = Duration::from_millis(400);
+
+/// The reply timeouts for which a candidate whose large messages are lost lets others go first.
+/// In that time a stuck leader gives way, and the others elect.
+const HELD_BACK_TIMEOUTS: u32 = 5;
+
+/// How long the alarm stays raised after a follower has lost entries. This is long enough for an
+/// alert to reach an operator.
+const REVERSION_ALARM_LASTS: Duration = Duration::from_secs(3600);
+
+/// Creates openraft's clients for the other members.
+#[derive(Clone)]
+pub struct Network {
+    /// The connections to the other members.
+    pub pool: Pool,
+    /// The source of the snapshots to send.
+    pub snapshots: Snapshots,
+    /// Records the snapshots that are sent, so that the entries after them stay.
+    pub transfers: Transfers,
+    /// Says whether this member takes part in Raft, and therefore whether it may ask for votes.
+    pub participation: Participation,
+    /// Says which disks were replaced.
+    pub disks: DiskRecords,
+    /// The timeout for the answer to a small request.
+    pub reply_timeout: Duration,
+    /// Used to raise an alarm when a follower has lost entries.
+    pub alarms: Alarms,
+}
+
+/// openraft's client for one member.
+pub struct Link {
+    network: Network,
+    target: u64,
+    address: String,
+    lane: Lane,
+    /// The number of entries that the member has acknowledged to this client. A client is used for
+    /// at most one Raft term.
+    acknowledged: AtomicU64,
+    heartbeats: Heartbeats,
+    search: Search,
+}
+
+impl Network {
+    fn link(&self, target: u64, node: &Addresses, lane: Lane) -> Link {
+        Link {
+            network: self.clone(),
+            target,
+            address: node.peer.clone(),
+            lane,
+            acknowledged: AtomicU64::new(0),
+            heartbeats: Heartbeats::default(),
+            search: Search::Begins,
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Link;
+
+    async fn new_client(&mut self, target: u64, node: &Addresses) -> Link {
+        self.link(target, node, Lane::Log)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: u64, node: &Addresses) -> Link {
+        self.link(target, node, Lane::Urgent)
+    }
+
+    async fn new_snapshot_client(&mut self, target: u64, node: &Addresses) -> Link {
+        self.link(target, node, Lane::Bulk)
+    }
+}
+
+impl Link {
+    fn client(&self, lane: Lane) -> Result<pb::peer_client::PeerClient<Channel>, RpcError> {
+        self.network.pool.client(&self.address, lane).map_err(|status| rpc_error(&status))
+    }
+
+    fn sender(&self) -> Option<pb::Sender> {
+        Some(self.network.pool.sender(self.target))
+    }
+
+    /// Fails if this member is muted or quarantined. This check keeps a quarantined leader from
+    /// replicating entries if it couldn't hand leadership over.
+    async fn expect_may_send(&self) -> Result<(), Status> {
+        if self.network.participation.stage() != Stage::Quarantined && !self.network.pool.traffic().is_muted() {
+            return Ok(());
+        }
+        // Pause, or openraft would retry at once.
+        Runtime::sleep(BACKOFF_MIN).await;
+        Err(Status::unavailable("this member is quarantined, or gives up leading"))
+    }
+
+    /// Raises an alarm if the member's answer shows that it lacks an entry that it acknowledged
+    /// earlier.
+    fn note_answer(&self, answer: &StreamAppendResult<TypeConfig>) {
+        match answer {
+            Ok(Some(last)) => drop(self.acknowledged.fetch_max(last.index + 1, Ordering::Relaxed)),
+            Err(StreamAppendError::Conflict(at)) if at.index < self.acknowledged.swap(0, Ordering::Relaxed) => {
+                self.report_reversion();
+            }
+            _ => {}
+        }
+    }
+
+    fn report_reversion(&self) {
+        let message = format!(
+            "member {} has lost entries that it had acknowledged: its disk was rolled back, or doesn't sync. The leader sends \
+             them again, so no write is lost this time. Check that disk, and empty a data directory instead of restoring it",
+            self.target
+        );
+        self.network.alarms.raise_for(REVERSION_ALARM_LASTS, self.target, alarm(AlarmKind::LogReverted, message));
+    }
+
+    /// If the last attempt to reach the member failed, waits until the retry limiter allows another
+    /// attempt.
+    ///
+    /// # Errors
+    /// If another client for the same member has used up the allowed attempt during the wait.
+    async fn wait_for_retry(&self) -> Result<(), RpcError> {
+        let limiter = self.network.pool.limiter();
+        let Err(left) = limiter.enter(&self.address, Instant::now()) else { return Ok(()) };
+        Runtime::sleep(left).await;
+        limiter.enter(&self.address, Instant::now()).map_err(|_| rpc_error(&not_now()))
+    }
+
+    fn record_attempt<T>(&self, result: Result<T, Status>) -> Result<T, RpcError> {
+        self.network.pool.record_attempt(self.target, &self.address, result).map_err(|status| rpc_error(&status))
+    }
+
+    /// Awaits an answer beyond openraft's deadline, which is the shortest election timeout. A
+    /// distant member's vote takes longer than that, and still counts.
+    async fn await_late<T>(
+        &self,
+        option: &RPCOption,
+        call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
+    ) -> Result<T, RpcError> {
+        let timeout = option.soft_ttl() + self.network.reply_timeout * 2;
+        self.record_attempt(without_outer_timeout(within(timeout, call)).await)
+    }
+
+    /// Sends a snapshot that openraft asks for, and returns the member's vote.
+    async fn replicate_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, Box<SnapshotFile>>,
+    ) -> Result<Vote, Status> {
+        let (Network { pool, snapshots, transfers, .. }, last) = (&self.network, snapshot.meta.last_log_id);
+        let transfer = transfers.begin(self.target, Kind::Replication, last, false);
+        let answer = if is_large(snapshots) && !self.needs_snapshot(vote, last).await? {
+            vote
+        } else {
+            let (sender, client) = (self.sender(), pool.client(&self.address, Lane::Bulk)?);
+            let header = pb::SnapshotStart { sender, vote: Some(codec::vote_to(&vote)), ..Default::default() };
+            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot).await?
+        };
+        if answer == vote {
+            transfer.installed(vote);
+        }
+        Ok(answer)
+    }
+
+    /// Returns false if the member's readmission gives it all entries up to `last`. Waits for a
+    /// readmission in progress.
+    ///
+    /// # Errors
+    /// If the member can't take a snapshot now. openraft retries several times a second, and each
+    /// attempt would verify the whole file.
+    async fn needs_snapshot(&self, vote: Vote, last: Option<LogId>) -> Result<bool, Status> {
+        let Network { pool, transfers, reply_timeout, .. } = &self.network;
+        while transfers.is_readmitting(self.target) {
+            Runtime::sleep(BACKOFF_MIN).await;
+        }
+        if transfers.take_readmitted(self.target, vote, last) {
+            return Ok(false);
+        }
+        let member = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout * 5 };
+        let answer = member.ask_status().await.map_err(|error| Status::unavailable(error.reason()))?;
+        if stage_of(answer.stage) == Stage::Blank {
+            return Err(Status::failed_precondition("the member has an empty disk, and awaits its readmission"));
+        }
+        if answer.status.is_some_and(|status| status.disk_full) {
+            return Err(Status::resource_exhausted("the member's disk is full"));
+        }
+        Ok(true)
+    }
+
+    async fn probe(
+        &mut self,
+        probe: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+        let Network { pool, reply_timeout, .. } = &self.network;
+        let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
+        let answer = self.search.probe(&follower, probe).await;
+        answer.inspect(|answer| self.note_answer(answer)).map_err(|status| rpc_error(&status))
+    }
+
+    /// Counts a granted pre-vote only once a large message has reached the voter, because a leader
+    /// whose entries are lost stops the cluster. If no better candidate wins meanwhile, it counts
+    /// after a delay: small entries may still pass.
+    async fn ask_pre_vote(
+        &self,
+        rpc: &VoteRequest<TypeConfig>,
+        option: &RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(CandidateSkipsLargePing => return self.ask_vote(rpc, option, true).await);
+        let Network { pool, reply_timeout, .. } = &self.network;
+        let passed = Runtime::timeout(*reply_timeout * HELD_BACK_TIMEOUTS, async {
+            if !passes_large(pool, self.target, &self.address).await {
+                std::future::pending::<()>().await;
+            }
+        });
+        let granted = async {
+            match self.ask_vote(rpc, option, true).await {
+                Ok(answer) if answer.vote_granted => Ok(answer),
+                refusal => Err(refusal),
+            }
+        };
+        match try_join(granted, passed.map(Ok)).await {
+            Ok((answer, Ok(()))) => Ok(answer),
+            // The voter may follow a new leader by now.
+            Ok((_, Err(_))) => self.ask_vote(rpc, option, true).await,
+            Err(refusal) => refusal,
+        }
+    }
+
+    async fn ask_vote(
+        &self,
+        rpc: &VoteRequest<TypeConfig>,
+        option: &RPCOption,
+        pre: bool,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        // Don't request votes before this member takes part in Raft. Other founders rely on the
+        // fact that a member at an earlier stage has never been leader and has acknowledged
+        // nothing.
+        let takes_part = self.network.participation.stage() == Stage::TakesPart;
+        #[cfg(madsim)]
+        let takes_part = takes_part || ringfence_probes::plant!(FounderAsksForVotes);
+        if !takes_part {
+            return Err(rpc_error(&Status::unavailable("this member asks for no votes until it takes part")));
+        }
+        let request = pb::VoteRequest {
+            sender: self.sender(),
+            vote: Some(codec::vote_to(&rpc.vote)),
+            last: rpc.last_log_id.as_ref().map(codec::log_id_to),
+            leadership_transfer: rpc.leadership_transfer,
+            pre,
+            disks: self.network.disks.all(),
+        };
+        let mut client = self.client(Lane::Urgent)?;
+        let answer = self.await_late(option, ask!("vote", self.target, client.vote(request))).await?;
+        let disks = &self.network.disks;
+        if !answer.missed_disks.is_empty() {
+            disks.merge(&answer.missed_disks);
+            return Err(rpc_error(&Status::aborted("this member didn't know of a replaced disk")));
+        }
+        // A member of an earlier version votes even though its disk was replaced.
+        if disks.is_replaced(self.target, answer.disk, answer.last.as_ref().map(codec::log_id_from)) {
+            return Err(rpc_error(&Status::aborted("the member runs on a disk that was replaced")));
+        }
+        convert::vote_response_from(&answer).map_err(|error| network_error(&error))
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for Link {
+    type SnapshotData = Box<SnapshotFile>;
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+        self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
+        // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
+        // comes soon.
+        let entered = self.network.pool.limiter().enter(&self.address, Instant::now());
+        entered.map_err(|_| rpc_error(&not_now()))?;
+        let request = convert::append_request_to(&rpc, self.sender());
+        let client = self.network.pool.call_client(&self.address, self.lane);
+        let mut client = client.map_err(|status| rpc_error(&status))?;
+        let pool = self.network.pool.clone();
+        let (target, address, timeout) =
+            (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
+        let call = Box::pin(async move {
+            let answer = within(timeout, ask!("append", target, client.append(request))).await;
+            let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?);
+            answer.map_err(|error| Status::internal(error.to_string()))
+        });
+        let answer = self.heartbeats.send(rpc.prev_log_id, option.soft_ttl(), call).await;
+        let answer = answer.map_err(|status| rpc_error(&status))?;
+        // A heartbeat refers to an entry that the member has acknowledged, so a conflict means that
+        // the member has lost that entry.
+        if answer == AppendEntriesResponse::Conflict {
+            self.report_reversion();
+        }
+        Ok(answer)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        if self.lane != Lane::Log {
+            return stream_append_sequential(self, input, option);
+        }
+        Box::pin(async move {
+            self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
+            self.wait_for_retry().await?;
+            let participation = self.network.participation.clone();
+            let mut input = input.take_while(move |_| std::future::ready(participation.stage() != Stage::Quarantined));
+            if self.search != Search::Ended {
+                let answer = match input.next().await {
+                    Some(probe) => Some(self.probe(&probe).await),
+                    None => None,
+                };
+                return Ok(futures::stream::iter(answer).boxed());
+            }
+            let transport = self.record_attempt(self.network.pool.log_transport(&self.address).await)?;
+            let sender = self.network.pool.sender(self.target);
+            let (timeout, traffic) = (self.network.reply_timeout, self.network.pool.traffic().clone());
+            let opened = append::open(transport, sender, input, timeout, traffic).await;
+            let replies = self.record_attempt(opened)?;
+            let link: &'s Self = self;
+            let replies: BoxStream<'s, _> = Box::pin(replies.map(move |reply| {
+                match reply {
+                    Ok(answer) => convert::stream_response_from(&answer)
+                        .inspect(|answer| link.note_answer(answer))
+                        .map_err(|error| network_error(&error)),
+                    Err(status) => Err(rpc_error(&status)),
+                }
+            }));
+            Ok(replies)
+        })
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        self.ask_vote(&rpc, &option, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<TypeConfig>, RpcError> {
+        without_outer_timeout(self.ask_pre_vote(&rpc, &option)).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, Box<SnapshotFile>>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.expect_may_send().await.map_err(|status| streaming_error(&status))?;
+        let sending: BoxFuture<'_, _> = Box::pin(self.replicate_snapshot(vote, snapshot));
+        let sending = Runtime::timeout(option.soft_ttl(), sending);
+        let sent = match Runtime::select2(cancel, sending).await {
+            openraft_rt::Select2::First(closed) => return Err(StreamingError::Closed(closed)),
+            openraft_rt::Select2::Second(sent) => sent,
+        };
+        let sent = sent.unwrap_or_else(|_| Err(Status::deadline_exceeded("the snapshot wasn't received in time")));
+        // Log the failure here, because openraft retries silently.
+        sent.map(SnapshotResponse::new).map_err(|status| {
+            tracing::warn!(member = self.target, why = reason(&status), "sending a snapshot failed");
+            streaming_error(&status)
+        })
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<TypeConfig>,
+        option: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        let request = pb::TransferLeaderRequest {
+            sender: self.sender(),
+            from: Some(codec::vote_to(rpc.from_leader())),
+            last: rpc.last_log_id().map(codec::log_id_to),
+            to: *rpc.to_node_id(),
+        };
+        let mut client = self.client(Lane::Urgent)?;
+        let answer = self.await_late(&option, ask!("transfer", self.target, client.transfer_leader(request))).await?;
+        convert::transfer_response_from(answer).map_err(|error| network_error(&error))
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        let pauses = std::iter::successors(Some(BACKOFF_MIN), |pause| Some((*pause * 2).min(BACKOFF_MAX)));
+        Some(Backoff::new(pauses))
+    }
+}
+
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
+) -> Result<T, Status> {
+    match Runtime::timeout(limit, call).await {
+        Ok(answer) => Ok(answer?.into_inner()),
+        Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+    }
+}
+
+fn not_now() -> Status {
+    Status::unavailable("the member was unreachable a moment ago; backing off")
+}
+
+/// Converts a failure into openraft's `Unreachable` error, which makes openraft back off. Immediate
+/// retries would only add load to a failing member.
+fn rpc_error(status: &Status) -> RpcError {
+    RPCError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
+}
+
+fn streaming_error(status: &Status) -> StreamingError<TypeConfig> {
+    StreamingError::Unreachable(Unreachable::new(&AnyError::error(describe(status))))
+}
+
+fn network_error(error: &codec::DecodeError) -> RpcError {
+    RPCError::Network(NetworkError::new(error))
+}
+
+fn describe(status: &Status) -> String {
+    format!("{:?}: {}", status.code(), reason(status))
+}

@@ -1,0 +1,71 @@
+//! Lets a heartbeat's answer count although it takes longer than the heartbeat's interval.
+//!
+//! openraft sends a member one heartbeat at a time, and drops it after one interval. Here a slow
+//! heartbeat goes on in the background, and its answer stands in for that of a later one. So
+//! openraft learns when the member was last heard, at any distance. No read relies on that time:
+//! [`crate::network::confirmations`] asks the voters itself.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::BoxFuture;
+use openraft::raft::AppendEntriesResponse;
+use openraft_rt::AsyncRuntime;
+use parking_lot::Mutex;
+use tonic::Status;
+
+use crate::{
+    runtime::Runtime,
+    types::{LogId, TypeConfig},
+};
+
+type Answer = AppendEntriesResponse<TypeConfig>;
+
+/// One leader's heartbeats to one member.
+#[derive(Default)]
+pub struct Heartbeats {
+    late: Arc<Mutex<Option<Late>>>,
+}
+
+/// The newest answer that openraft hasn't got.
+struct Late {
+    arrived: Instant,
+    /// The entry that the heartbeat named.
+    entry: Option<LogId>,
+    answer: Answer,
+}
+
+impl Heartbeats {
+    /// Sends a heartbeat that names `entry`. Returns its answer if that arrives within `wait`, or
+    /// else a new answer to an earlier heartbeat. `call` needs a timeout of its own.
+    ///
+    /// # Errors
+    /// If the call fails, or there is no answer yet.
+    pub async fn send(
+        &self,
+        entry: Option<LogId>,
+        wait: Duration,
+        mut call: BoxFuture<'static, Result<Answer, Status>>,
+    ) -> Result<Answer, Status> {
+        let began = Instant::now();
+        if let Ok(answer) = Runtime::timeout(wait, &mut call).await {
+            self.late.lock().take();
+            return answer;
+        }
+        let unanswered = || Status::deadline_exceeded("no answer yet");
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LateHeartbeatDropped => return Err(unanswered()));
+        let late = self.late.clone();
+        Runtime::spawn(async move {
+            if let Ok(answer) = call.await {
+                *late.lock() = Some(Late { arrived: Instant::now(), entry, answer });
+            }
+        });
+        // openraft takes a conflict to be about this heartbeat's entry.
+        let fits = |late: &Late| late.answer != Answer::Conflict || late.entry == entry;
+        let is_new = |late: &Late| began.saturating_duration_since(late.arrived) < wait * 2;
+        self.late.lock().take().filter(fits).filter(is_new).map(|late| late.answer).ok_or_else(unanswered)
+    }
+}

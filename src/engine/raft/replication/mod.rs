@@ -1,0 +1,5 @@
+//! Sends openraft's messages to a member: votes, heartbeats, entries and snapshots.
+
+pub mod client;
+mod heartbeats;
+pub mod search;

@@ -1,0 +1,86 @@
+//! Shortens a new leader's search for the end of a follower's log.
+//!
+//! openraft bisects the whole log, and opens a stream for each probe. At a distance, that takes
+//! longer than a lease. Here the probes are calls on a connection that is open already. The first
+//! call asks whether the follower has the last committed entry. If so, the probes below that entry
+//! need no call. Their answers concern only committed entries, so they can't commit anything.
+
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult};
+use openraft_rt::AsyncRuntime;
+use prost::Message as _;
+use tonic::Status;
+
+use crate::network::{ask, convert, forward::Forwarder, pool::Lane, traffic::transfer_time};
+use crate::{
+    runtime::Runtime,
+    types::{LogId, TypeConfig},
+};
+
+type Request = AppendEntriesRequest<TypeConfig>;
+type Answer = Result<StreamAppendResult<TypeConfig>, Status>;
+
+/// The state of one leader's search at one follower.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Search {
+    /// The follower hasn't answered yet.
+    Begins,
+    /// The follower has all entries up to this committed one.
+    Above(Option<LogId>),
+    /// The follower has an entry of this leader, so the replication stream takes over.
+    Ended,
+}
+
+impl Search {
+    /// Returns the follower's answer to a probe.
+    ///
+    /// # Errors
+    /// If a call fails. The search then forgets what it knew.
+    pub async fn probe(&mut self, follower: &Forwarder<'_>, probe: &Request) -> Answer {
+        let Request { vote, leader_commit, .. } = *probe;
+        let last = last_of(probe);
+        let is_own = last.is_some_and(|last| last.leader_id.term == vote.leader_id.term);
+        let is_skippable = !is_own && !probe.entries.is_empty();
+        let known = match std::mem::replace(self, Self::Begins) {
+            Self::Above(known) => known,
+            _ if is_skippable && last <= leader_commit => {
+                let question = Request { vote, prev_log_id: leader_commit, entries: Vec::new(), leader_commit };
+                follower.append(&question).await?.ok().flatten()
+            }
+            _ => None,
+        };
+        let answer = if is_skippable && last <= known { Ok(last) } else { follower.append(probe).await? };
+        *self = match answer {
+            Ok(_) if !is_skippable => Self::Ended,
+            Ok(_) => Self::Above(known),
+            Err(_) => Self::Above(known.filter(|known| Some(*known) < probe.prev_log_id)),
+        };
+        Ok(answer)
+    }
+}
+
+fn last_of(request: &Request) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+impl Forwarder<'_> {
+    async fn append(&self, request: &Request) -> Answer {
+        let message = convert::append_request_to(request, Some(self.pool.sender(self.to)));
+        let bytes = message.encoded_len();
+        self.pool.traffic().sends(bytes);
+        let mut client = self.pool.call_client(self.address, Lane::Forward)?;
+        let call = ask!("stream", self.to, client.append(message));
+        let answer = Runtime::timeout(self.deadline + transfer_time(bytes), call).await;
+        let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
+        let answer = self.pool.record_attempt(self.to, self.address, answer)?.into_inner();
+        Ok(match convert::append_response_from(&answer).map_err(|error| Status::internal(error.to_string()))? {
+            AppendEntriesResponse::Success => Ok(last_of(request)),
+            AppendEntriesResponse::PartialSuccess(last) => Ok(last),
+            AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
+            AppendEntriesResponse::Conflict => {
+                let entry =
+                    request.prev_log_id.ok_or_else(|| Status::internal("the member refuses the log's start"))?;
+                Err(StreamAppendError::Conflict(entry))
+            }
+        })
+    }
+}

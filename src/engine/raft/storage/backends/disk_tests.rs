@@ -1,0 +1,331 @@
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    panic::{catch_unwind, resume_unwind},
+    path::Path,
+};
+
+use bytes::Bytes;
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
+use tempfile::TempDir;
+
+use super::{DiskEngine, create, damage_behind_panic};
+use crate::storage::backends::{Flaw, LogEngine, Mark, Write, salvage::Salvaged};
+
+/// The smallest segment size that any release used. Small segments make sled reuse the space in its
+/// file sooner.
+const SEGMENT_BYTES: usize = 512 << 10;
+
+fn record(index: u64, bytes: usize) -> Bytes {
+    (0..251).map(|at| (at * 31 + index) as u8).collect::<Vec<u8>>().repeat(bytes / 251 + 1)[..bytes].to_vec().into()
+}
+
+fn append(index: u64, bytes: usize) -> Write {
+    Write::Append { index, record: record(index, bytes) }
+}
+
+/// Creates a temporary directory, in memory if possible. These tests don't simulate power cuts, and
+/// real syncs would take most of their running time.
+fn scratch() -> TempDir {
+    tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap()
+}
+
+fn open(directory: &Path) -> io::Result<DiskEngine> {
+    DiskEngine::open(&directory.join("log"))
+}
+
+fn with_small_segments() -> (TempDir, DiskEngine) {
+    let directory = scratch();
+    create(&directory.path().join("log"), SEGMENT_BYTES).unwrap();
+    let engine = open(directory.path()).unwrap();
+    (directory, engine)
+}
+
+fn sync(engine: &DiskEngine, writes: &[Write]) {
+    engine.write(writes).unwrap();
+    engine.sync().unwrap();
+}
+
+fn records(engine: &DiskEngine) -> Vec<(u64, Bytes)> {
+    engine.read(0..u64::MAX, usize::MAX).unwrap()
+}
+
+/// Copies the directory in its current state, which is what a `kill -9` would leave behind.
+fn crashed(directory: &Path) -> TempDir {
+    let copied = scratch();
+    crate::tests::files::copy_directory(directory, copied.path());
+    copied
+}
+
+/// Asserts that opening the log fails with an error that names this file, and that repeated
+/// attempts fail in the same way.
+fn assert_refused(directory: &Path, file: &str, words: &str) {
+    for _ in 0..3 {
+        let flaw = Flaw::of(&open(directory).err().unwrap(), Path::new("unnamed")).unwrap();
+        assert!(flaw.file == directory.join(file) && flaw.what.contains(words), "{flaw}");
+    }
+}
+
+#[test]
+fn synced_writes_survive_two_crashes_and_need_no_tail() {
+    let directory = scratch();
+    let engine = open(directory.path()).unwrap();
+    sync(&engine, &[append(1, 100), append(2, 20_000), Write::Mark { mark: Mark::Vote, value: record(0, 9) }]);
+    sync(&engine, &[Write::Truncate { from: 2 }, append(2, 50), append(3, 60)]);
+    engine.write(&[append(4, 10)]).unwrap();
+    let first = crashed(directory.path());
+    let reopened = open(first.path()).unwrap();
+    let second = crashed(first.path());
+    for engine in [reopened, open(second.path()).unwrap()] {
+        assert_eq!(records(&engine), [(1, record(1, 100)), (2, record(2, 50)), (3, record(3, 60))]);
+        assert_eq!(engine.mark(Mark::Vote).unwrap(), Some(record(0, 9)));
+    }
+    assert!(!directory.path().join("log.tail").exists());
+}
+
+/// The engine must not close the database during a panic: sled might panic again while it closes,
+/// which would abort the process.
+#[test]
+fn a_panic_leaves_the_disk_as_it_is() {
+    let directory = scratch();
+    let panicked = catch_unwind(|| {
+        let engine = open(directory.path()).unwrap();
+        sync(&engine, &[append(1, 100)]);
+        resume_unwind(Box::new(()));
+    });
+    assert!(panicked.is_err() && damage_behind_panic().is_none());
+    assert_eq!(records(&open(crashed(directory.path()).path()).unwrap()), [(1, record(1, 100))]);
+}
+
+/// The contents that a log must have.
+#[derive(Default)]
+struct Model {
+    records: BTreeMap<u64, Bytes>,
+    mark: Option<Bytes>,
+    next: u64,
+}
+
+impl Model {
+    fn step(&mut self, rng: &mut SmallRng) -> Vec<Write> {
+        let first = self.records.first_key_value().map_or(self.next, |(first, _)| *first);
+        match rng.random_range(0..20) {
+            0 => {
+                self.next = rng.random_range(first..=self.next);
+                self.records.split_off(&self.next);
+                vec![Write::Truncate { from: self.next }]
+            }
+            1 => {
+                let end = rng.random_range(first..=self.next);
+                self.records = self.records.split_off(&end);
+                vec![Write::Remove { indexes: first..end }]
+            }
+            2 if self.records.is_empty() => {
+                self.next += rng.random_range(0..9);
+                vec![]
+            }
+            3..=7 => vec![Write::Mark {
+                mark: Mark::Vote,
+                value: self.mark.insert(record(rng.random::<u8>().into(), 30)).clone(),
+            }],
+            _ => {
+                let (count, bytes) =
+                    [(1, 10), (60, 300), (3, 3_000), (2, 40_000), (1, 150_000)][rng.random_range(0..5)];
+                let indexes = self.next..self.next + count;
+                self.next = indexes.end;
+                let appended = indexes.map(|index| {
+                    let record = record(index + rng.random_range(0..200), bytes);
+                    self.records.insert(index, record.clone());
+                    Write::Append { index, record }
+                });
+                appended.collect()
+            }
+        }
+    }
+
+    fn check(&self, engine: &DiskEngine) {
+        let expected: Vec<_> = self.records.iter().map(|(index, record)| (*index, record.clone())).collect();
+        assert!(records(engine) == expected);
+        let bounds = expected.first().zip(expected.last()).map(|((first, _), (last, _))| (*first, *last));
+        assert_eq!(engine.bounds().unwrap(), bounds);
+        assert_eq!(engine.mark(Mark::Vote).unwrap(), self.mark);
+    }
+}
+
+/// Drops the engine and waits until sled's threads have released the database, so that a copy of
+/// the directory is consistent.
+fn close(directory: &Path, engine: DiskEngine) {
+    drop(engine);
+    fs::File::open(directory.join("log/db")).unwrap().lock().unwrap();
+}
+
+#[test]
+fn random_writes_match_a_model_across_restarts() {
+    for seed in 0..4 {
+        let mut rng = SmallRng::seed_from_u64(seed);
+        let (directory, mut engine) = with_small_segments();
+        let mut model = Model::default();
+        for _ in 0..200 {
+            let writes: Vec<Write> = (0..rng.random_range(1..3)).flat_map(|_| model.step(&mut rng)).collect();
+            sync(&engine, &writes);
+            if rng.random_range(0..20) == 0 {
+                drop(engine);
+                engine = open(directory.path()).unwrap();
+                model.check(&engine);
+            }
+        }
+        model.check(&engine);
+    }
+}
+
+#[test]
+fn a_damaged_byte_is_noticed_or_harmless() {
+    let mut rng = SmallRng::seed_from_u64(1);
+    let (directory, engine) = with_small_segments();
+    let mut model = Model::default();
+    while engine.disk_bytes() < 5 * SEGMENT_BYTES as u64 {
+        sync(&engine, &model.step(&mut rng));
+    }
+    close(directory.path(), engine);
+    let bytes = fs::read(directory.path().join("log/db")).unwrap();
+    let mut noticed = 0;
+    // Damage each segment's header, and several places inside each segment.
+    for at in (0..bytes.len()).step_by(SEGMENT_BYTES / 8).chain([bytes.len() - 1]) {
+        let (copy, mut damaged) = (crashed(directory.path()), bytes.clone());
+        damaged[at] ^= 1;
+        fs::write(copy.path().join("log/db"), damaged).unwrap();
+        match catch_unwind(|| open(copy.path())) {
+            Ok(Ok(engine)) => {
+                model.check(&engine);
+                continue;
+            }
+            Ok(Err(error)) => assert!(Flaw::of(&error, copy.path()).is_some(), "byte {at}: {error}"),
+            Err(_) => assert!(damage_behind_panic().is_some(), "byte {at}"),
+        }
+        noticed += 1;
+    }
+    assert!(noticed > 10, "{noticed}");
+}
+
+#[test]
+fn a_database_that_lost_its_end_or_was_rolled_back_is_refused() {
+    let directory = scratch();
+    let engine = open(directory.path()).unwrap();
+    sync(&engine, &[append(1, 10)]);
+    let early = crashed(directory.path());
+    sync(&engine, &[append(2, 10), append(3, 100)]);
+    let bytes = fs::read(directory.path().join("log/db")).unwrap();
+    let last = bytes.windows(100).position(|found| found == record(3, 100)).unwrap();
+
+    // Truncate the file so that the batch's number survives but the batch's last record is lost.
+    let cut = crashed(directory.path());
+    fs::write(cut.path().join("log/db"), &bytes[..last]).unwrap();
+    assert_refused(cut.path(), "log/db", "its contents differ");
+
+    fs::copy(directory.path().join("log.synced"), early.path().join("log.synced")).unwrap();
+    assert_refused(early.path(), "log/db", "an older copy");
+}
+
+#[test]
+fn a_missing_or_foreign_file_is_refused() {
+    let (directory, other) = (scratch(), scratch());
+    for place in [&directory, &other] {
+        let engine = open(place.path()).unwrap();
+        sync(&engine, &[append(1, 10)]);
+        close(place.path(), engine);
+    }
+    for file in ["log/db", "log.synced"] {
+        let copy = crashed(directory.path());
+        fs::remove_file(copy.path().join(file)).unwrap();
+        assert_refused(copy.path(), file, "missing");
+    }
+    fs::copy(other.path().join("log.synced"), directory.path().join("log.synced")).unwrap();
+    assert_refused(directory.path(), "log.synced", "doesn't belong");
+}
+
+#[test]
+fn a_running_engine_notices_that_a_file_is_deleted_replaced_or_overwritten() {
+    let other = scratch();
+    sync(&open(other.path()).unwrap(), &[append(1, 10)]);
+    let delete: fn(&Path, &Path) = |file, _| fs::remove_file(file).unwrap();
+    let empty: fn(&Path, &Path) = |file, _| fs::write(file, "").unwrap();
+    let overwrite: fn(&Path, &Path) = |file, other| fs::write(file, fs::read(other).unwrap()).unwrap();
+    let replace: fn(&Path, &Path) = |file, other| {
+        fs::remove_file(file).unwrap();
+        fs::copy(other, file).unwrap();
+    };
+    let all = [delete, empty, replace, overwrite];
+    for (name, changes) in [("log.synced", &all[..]), ("log/db", &all[..3])] {
+        for change in changes {
+            let directory = scratch();
+            let engine = open(directory.path()).unwrap();
+            sync(&engine, &[append(1, 10)]);
+            engine.verify().unwrap();
+            change(&directory.path().join(name), &other.path().join(name));
+            if name == "log/db" {
+                // Write again, so that the emptied file grows and its length doesn't reveal the
+                // damage.
+                sync(&engine, &[append(2, 10)]);
+            }
+            assert_eq!(engine.verify().unwrap_err().file, directory.path().join(name));
+        }
+    }
+}
+
+#[test]
+fn shrinking_frees_the_purged_records_and_survives_a_crash_at_each_step() {
+    let (directory, engine) = with_small_segments();
+    sync(&engine, &[Write::Mark { mark: Mark::Vote, value: "vote".into() }]);
+    let mut next = 0;
+    while engine.disk_bytes() < 12 << 20 {
+        sync(&engine, &[append(next, 100_000)]);
+        next += 1;
+    }
+    let (before, all) = (crashed(directory.path()), records(&engine));
+    let kept = &all[all.len() - 2..];
+    engine.shrink(next - 2, 1 << 20).unwrap();
+    assert!(records(&engine) == all, "there is no room for the copy");
+    engine.shrink(next - 2, u64::MAX).unwrap();
+    assert!(engine.disk_bytes() <= 4 << 20 && records(&engine) == kept, "{}", engine.disk_bytes());
+    assert_eq!(engine.verify(), Ok(()));
+
+    // Crash just before and just after the exchange, with the marker from before it.
+    for (is_exchanged, expected) in [(false, &all[..]), (true, kept)] {
+        let (image, after) = (crashed(before.path()), crashed(directory.path()));
+        let (log, copy) = (image.path().join("log"), image.path().join("log.new"));
+        if is_exchanged {
+            fs::rename(&log, &copy).unwrap();
+        }
+        fs::rename(after.path().join("log"), if is_exchanged { &log } else { &copy }).unwrap();
+        let reopened = open(image.path()).unwrap();
+        assert!(records(&reopened) == expected && !copy.exists());
+        assert_eq!(reopened.mark(Mark::Vote).unwrap().unwrap(), "vote");
+    }
+    sync(&engine, &[append(next, 10)]);
+    assert_eq!(open(crashed(directory.path()).path()).unwrap().bounds().unwrap(), Some((next - 2, next)));
+}
+
+#[test]
+fn a_copy_whose_segments_date_from_different_moments_is_salvaged() {
+    let (directory, engine) = with_small_segments();
+    let size = |index: u64| [30, 300, 3000, 9000][index as usize % 4];
+    let write = |indexes: std::ops::Range<u64>| indexes.for_each(|index| sync(&engine, &[append(index, size(index))]));
+    write(0..400);
+    // After a purge, sled writes into the middle of its file.
+    sync(&engine, &[Write::Remove { indexes: 0..300 }]);
+    write(400..500);
+    let is_torn = |directory: &Path| Salvaged::read(&directory.join("log")).unwrap().is_torn();
+    assert_eq!(is_torn(directory.path()), Some(false));
+    let mut torn = Vec::new();
+    for segment in 0..engine.disk_bytes().div_ceil(SEGMENT_BYTES as u64) {
+        let file = fs::read(directory.path().join("log/db")).unwrap();
+        torn.extend(file.chunks(SEGMENT_BYTES).nth(segment as usize).unwrap_or_default());
+        write(500 + segment * 3..503 + segment * 3);
+    }
+    let copy = crashed(directory.path());
+    fs::write(copy.path().join("log/db"), torn).unwrap();
+    assert_eq!(is_torn(copy.path()), Some(true));
+    let salvaged = Salvaged::read(&copy.path().join("log")).unwrap();
+    for index in 300..500 {
+        assert!(salvaged.record(index) == Some(record(index, size(index))), "{index}");
+    }
+}

@@ -1,0 +1,414 @@
+//! A simulated disk that keeps the log, marks and files in memory. A simulated crash loses
+//! everything that wasn't synced.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    ops::Range,
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{LogEngine, Mark, Write};
+use crate::storage::snapshots::files::{FileWriter, Files};
+
+/// A simulated disk. Its contents survive when a node stops and restarts within the same process.
+/// Clones refer to the same disk.
+///
+/// After [`MemoryDisk::crash`], only synced data remains. If a node exits without such a crash,
+/// unsynced data remains too, as it would in a kernel's page cache.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryDisk {
+    inner: Arc<Mutex<Inner>>,
+    #[cfg(not(madsim))]
+    sync_blocker: Arc<SyncBlocker>,
+}
+
+/// Blocks the log's syncs on request, to test stalled disks. The simulation doesn't use this,
+/// because nothing may block there. Its syncs take simulated time instead.
+#[cfg(not(madsim))]
+#[derive(Debug, Default)]
+struct SyncBlocker {
+    blocked: Mutex<bool>,
+    unblocked: parking_lot::Condvar,
+}
+
+#[cfg(not(madsim))]
+impl SyncBlocker {
+    fn wait_while_blocked(&self) {
+        self.unblocked.wait_while(&mut self.blocked.lock(), |blocked| *blocked);
+    }
+}
+
+#[derive(Debug, Default)]
+struct Inner {
+    /// The number of crashes so far. Handles that were opened before the last crash stop working.
+    generation: u64,
+    log: Log,
+    synced: Log,
+    /// The writes since the last sync, in order.
+    pending: Vec<Write>,
+    files: BTreeMap<String, Bytes>,
+    fail_syncs: bool,
+    full: bool,
+    /// The free bytes to report; `None` means unlimited.
+    room: Option<u64>,
+    sync_time: Duration,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Log {
+    records: BTreeMap<u64, Bytes>,
+    marks: BTreeMap<Mark, Bytes>,
+}
+
+impl Log {
+    fn apply(&mut self, write: &Write) {
+        match write {
+            Write::Append { index, record } => {
+                self.records.insert(*index, record.clone());
+            }
+            Write::Mark { mark, value } => {
+                self.marks.insert(*mark, value.clone());
+            }
+            Write::Truncate { from } => {
+                self.records.split_off(from);
+            }
+            Write::Remove { indexes } => {
+                while let Some((&index, _)) =
+                    self.records.range(indexes.start..).next().filter(|it| *it.0 < indexes.end)
+                {
+                    self.records.remove(&index);
+                }
+            }
+        }
+    }
+}
+
+impl MemoryDisk {
+    /// An empty disk.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Simulates a power cut: unsynced writes are lost, and open handles stop working. Call this
+    /// method before killing the node, because a killed node's destructors still run and could
+    /// sync.
+    pub fn crash(&self) {
+        self.crash_keeping(0);
+    }
+
+    /// Cuts the power like [`MemoryDisk::crash`], but the first `writes` unsynced writes survive.
+    pub fn crash_keeping(&self, writes: usize) {
+        let mut inner = self.inner.lock();
+        let inner = &mut *inner;
+        inner.generation += 1;
+        for write in inner.pending.drain(..).take(writes) {
+            inner.synced.apply(&write);
+        }
+        inner.log = inner.synced.clone();
+    }
+
+    /// Cuts the power and deletes the log with its marks. The snapshots stay.
+    pub fn lose_log(&self) {
+        self.crash();
+        let mut inner = self.inner.lock();
+        (inner.log, inner.synced) = Default::default();
+    }
+
+    /// Cuts the power and deletes the snapshots. The log stays.
+    pub fn lose_snapshots(&self) {
+        self.crash();
+        self.inner.lock().files.clear();
+    }
+
+    /// Returns a separate disk that holds this disk's currently durable data, like a snapshot of a
+    /// volume.
+    #[must_use]
+    pub fn copy(&self) -> Self {
+        let copy = Self::new();
+        copy.roll_back_to(self);
+        copy
+    }
+
+    /// Cuts the power and replaces all data with the durable data of `copy`.
+    pub fn roll_back_to(&self, copy: &Self) {
+        let (synced, files) = {
+            let copy = copy.inner.lock();
+            (copy.synced.clone(), copy.files.clone())
+        };
+        self.crash();
+        let mut inner = self.inner.lock();
+        (inner.log, inner.synced, inner.files) = (synced.clone(), synced, files);
+    }
+
+    /// How many writes a crash would lose now.
+    pub fn unsynced(&self) -> usize {
+        self.inner.lock().pending.len()
+    }
+
+    /// Sets whether syncs fail.
+    pub fn fail_syncs(&self, fail: bool) {
+        self.inner.lock().fail_syncs = fail;
+    }
+
+    /// Sets whether the log's syncs block their thread. Passing `false` releases the syncs that are
+    /// blocked.
+    #[cfg(not(madsim))]
+    pub fn hold_syncs(&self, hold: bool) {
+        *self.sync_blocker.blocked.lock() = hold;
+        self.sync_blocker.unblocked.notify_all();
+    }
+
+    /// Flips one bit in the record at this index. Returns false if there is no such record.
+    pub fn damage(&self, index: u64) -> bool {
+        let mut inner = self.inner.lock();
+        let Some(record) = inner.synced.records.get(&index) else { return false };
+        let mut bytes = record.to_vec();
+        let Some(byte) = bytes.last_mut() else { return false };
+        *byte ^= 1;
+        let bytes = Bytes::from(bytes);
+        inner.synced.records.insert(index, bytes.clone());
+        inner.log.records.insert(index, bytes);
+        true
+    }
+
+    /// Sets the simulated duration of a sync.
+    pub fn set_sync_time(&self, time: Duration) {
+        self.inner.lock().sync_time = time;
+    }
+
+    /// How long a sync takes.
+    pub fn sync_time(&self) -> Duration {
+        self.inner.lock().sync_time
+    }
+
+    /// Sets whether writes fail for lack of space.
+    pub fn set_full(&self, full: bool) {
+        self.inner.lock().full = full;
+    }
+
+    /// Whether writes or syncs are set to fail.
+    pub fn is_failing(&self) -> bool {
+        let inner = self.inner.lock();
+        inner.full || inner.fail_syncs
+    }
+
+    /// Sets the number of free bytes that the disk reports. This number doesn't affect whether
+    /// writes succeed.
+    pub fn set_room(&self, bytes: u64) {
+        self.inner.lock().room = Some(bytes);
+    }
+
+    /// The free bytes that the disk reports.
+    pub fn room(&self) -> u64 {
+        self.inner.lock().room.unwrap_or(u64::MAX)
+    }
+
+    /// Flips one bit in a durable record, which is selected by `number`. Returns the record's
+    /// index, or `None` if there are no durable records.
+    pub fn rot(&self, number: u64) -> Option<u64> {
+        let index = {
+            let inner = self.inner.lock();
+            let place = number.checked_rem(inner.synced.records.len() as u64)?;
+            *inner.synced.records.keys().nth(usize::try_from(place).ok()?)?
+        };
+        self.damage(index).then_some(index)
+    }
+
+    /// Flips one bit in the newest snapshot file. Returns the file's name, or `None` if there are
+    /// no files.
+    pub fn rot_file(&self, number: u64) -> Option<String> {
+        let mut inner = self.inner.lock();
+        let (name, file) = inner.files.iter_mut().next_back()?;
+        let mut bytes = file.to_vec();
+        let place = usize::try_from(number.checked_rem(bytes.len() as u64)?).ok()?;
+        *bytes.get_mut(place)? ^= 1;
+        *file = bytes.into();
+        Some(name.clone())
+    }
+
+    /// Returns the durable records, and the durable value of `mark`.
+    #[cfg(madsim)]
+    pub(crate) fn durable(&self, mark: Mark) -> (Vec<(u64, Bytes)>, Option<Bytes>) {
+        let inner = self.inner.lock();
+        let records = inner.synced.records.iter().map(|(index, record)| (*index, record.clone()));
+        (records.collect(), inner.synced.marks.get(&mark).cloned())
+    }
+
+    /// Opens a handle on the log and the files. The handle stops working at the next crash.
+    pub(crate) fn open(&self) -> Handle {
+        Handle { generation: self.inner.lock().generation, disk: self.clone() }
+    }
+}
+
+fn full() -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, "no space is left on the disk")
+}
+
+/// An open [`MemoryDisk`].
+#[derive(Clone, Debug)]
+pub(crate) struct Handle {
+    generation: u64,
+    disk: MemoryDisk,
+}
+
+impl Handle {
+    fn with<T>(&self, use_it: impl FnOnce(&mut Inner) -> T) -> io::Result<T> {
+        let mut inner = self.disk.inner.lock();
+        if inner.generation != self.generation {
+            return Err(io::Error::other("the disk is gone: power was cut"));
+        }
+        Ok(use_it(&mut inner))
+    }
+}
+
+impl LogEngine for Handle {
+    fn write(&self, writes: &[Write]) -> io::Result<()> {
+        self.with(|inner| {
+            let grows = writes.iter().any(|write| matches!(write, Write::Append { .. } | Write::Mark { .. }));
+            if inner.full && grows {
+                return Err(full());
+            }
+            for write in writes {
+                inner.log.apply(write);
+                inner.pending.push(write.clone());
+            }
+            Ok(())
+        })?
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        #[cfg(not(madsim))]
+        self.disk.sync_blocker.wait_while_blocked();
+        self.with(|inner| {
+            if inner.fail_syncs {
+                // Behave like Linux after a failed sync: drop the unwritten data, and let the next
+                // sync succeed.
+                inner.pending.clear();
+                return Err(io::Error::other("the sync failed (injected fault)"));
+            }
+            for write in std::mem::take(&mut inner.pending) {
+                inner.synced.apply(&write);
+            }
+            Ok(())
+        })?
+    }
+
+    fn remove_some(&self, indexes: Range<u64>) -> io::Result<u64> {
+        const SLICE_RECORDS: u64 = 64;
+        let end = indexes.end.min(indexes.start.saturating_add(SLICE_RECORDS));
+        self.write(&[Write::Remove { indexes: indexes.start..end }]).map(|()| end)
+    }
+
+    fn read(&self, indexes: Range<u64>, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
+        if indexes.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.with(|inner| {
+            let mut bytes = 0;
+            let within = inner.log.records.range(indexes).take_while(|(_, record)| {
+                let fits = bytes < bytes_max;
+                bytes += record.len();
+                fits
+            });
+            within.map(|(index, record)| (*index, record.clone())).collect()
+        })
+    }
+
+    fn bounds(&self) -> io::Result<Option<(u64, u64)>> {
+        self.with(|inner| {
+            let records = &inner.log.records;
+            Some((*records.first_key_value()?.0, *records.last_key_value()?.0))
+        })
+    }
+
+    fn mark(&self, mark: Mark) -> io::Result<Option<Bytes>> {
+        self.with(|inner| inner.log.marks.get(&mark).cloned())
+    }
+
+    fn disk_bytes(&self) -> u64 {
+        let bytes = self.with(|inner| {
+            let records: usize = inner.log.records.values().map(Bytes::len).sum();
+            let files: usize = inner.files.values().map(Bytes::len).sum();
+            records + files
+        });
+        bytes.unwrap_or(0) as u64
+    }
+
+    #[cfg(madsim)]
+    fn sync_time(&self) -> Duration {
+        self.disk.sync_time()
+    }
+}
+
+impl Files for Handle {
+    fn list(&self) -> io::Result<Vec<String>> {
+        self.with(|inner| inner.files.keys().cloned().collect())
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
+        self.with(|_| ())?;
+        Ok(Box::new(Writing { handle: self.clone(), name: name.to_owned(), bytes: Vec::new() }))
+    }
+
+    fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        let bytes = self.with(|inner| inner.files.get(name).cloned())?;
+        let bytes = bytes.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{name}: no such file")))?;
+        let length = bytes.len() as u64;
+        Ok((Box::new(io::Cursor::new(bytes)), length))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.with(|inner| {
+            let bytes = inner.files.remove(from);
+            let bytes =
+                bytes.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{from}: no such file")))?;
+            inner.files.insert(to.to_owned(), bytes);
+            Ok(())
+        })?
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.with(|inner| {
+            inner.files.remove(name);
+        })
+    }
+}
+
+/// A file being written. It appears on the disk only when it is synced.
+struct Writing {
+    handle: Handle,
+    name: String,
+    bytes: Vec<u8>,
+}
+
+impl io::Write for Writing {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.handle.with(|inner| inner.full)? {
+            return Err(full());
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl FileWriter for Writing {
+    fn sync(&mut self) -> io::Result<()> {
+        let bytes = Bytes::copy_from_slice(&self.bytes);
+        self.handle.with(|inner| {
+            if inner.fail_syncs {
+                return Err(io::Error::other("the sync failed (injected fault)"));
+            }
+            inner.files.insert(self.name.clone(), bytes);
+            Ok(())
+        })?
+    }
+}

@@ -1,0 +1,148 @@
+use std::{fs::File, path::Path};
+
+use bytes::Bytes;
+
+use super::{CHUNK_BYTES, Database, SLICE_CHUNKS_MIN, create, open_with_retries};
+use crate::storage::backends::{Mark, Write};
+
+fn record(index: u64, bytes: usize) -> Bytes {
+    (0..bytes).map(|at| (at as u64 * 31 + index) as u8).collect::<Vec<u8>>().into()
+}
+
+fn append(database: &mut Database, index: u64, bytes: usize) {
+    database.write(&[Write::Append { index, record: record(index, bytes) }]).unwrap();
+}
+
+fn open(directory: &Path) -> Database {
+    let mut database = Database::open(&directory.join("log")).unwrap();
+    database.prepare().unwrap();
+    database
+}
+
+#[test]
+fn records_of_every_size_are_read_back() {
+    let directory = tempfile::tempdir().unwrap();
+    let sizes = [0, 1, CHUNK_BYTES - 5, CHUNK_BYTES - 4, CHUNK_BYTES - 3, 2 * CHUNK_BYTES - 4, 3 << 20];
+    let mut database = open(directory.path());
+    for (bytes, index) in sizes.into_iter().zip(5..) {
+        append(&mut database, index, bytes);
+    }
+    database.write(&[Write::Mark { mark: Mark::Vote, value: Bytes::from_static(b"vote") }]).unwrap();
+    database.end_batch().unwrap();
+    drop(database);
+    let database = open(directory.path());
+    assert_eq!(database.bounds().unwrap(), Some((5, 11)));
+    let expected: Vec<_> = sizes.into_iter().zip(5..).map(|(bytes, index)| (index, record(index, bytes))).collect();
+    assert_eq!(database.read(0..100, usize::MAX).unwrap(), expected);
+    assert_eq!(database.read(6..8, usize::MAX).unwrap(), expected[1..3]);
+    assert_eq!(database.read(7..7, usize::MAX).unwrap(), []);
+    assert_eq!(database.read(7..12, 1).unwrap(), expected[2..3], "one record at least, and no more than asked for");
+    assert_eq!(database.mark(Mark::Vote).unwrap(), Some(Bytes::from_static(b"vote")));
+    assert_eq!(database.mark(Mark::Purged).unwrap(), None);
+}
+
+/// sled syncs when it closes the database. After one failed sync, that sync would fail too, and
+/// sled would panic.
+#[test]
+fn after_a_failed_sync_the_database_is_never_closed() {
+    for fails in [false, true] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut database = open(directory.path());
+        append(&mut database, 0, 10);
+        if fails {
+            // Swap in a device that can't be synced.
+            database.file = File::open("/dev/null").unwrap();
+        }
+        assert_eq!(database.end_batch().is_err(), fails);
+        drop(database);
+        // Reopening fails exactly if the database was left open and still holds its lock. Retry,
+        // because sled's threads release the lock only a little after a close.
+        assert_eq!(open_with_retries(&directory.path().join("log")).is_err(), fails);
+    }
+}
+
+#[test]
+fn a_purge_removes_slices_larger_than_the_last_batch() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    let slice = SLICE_CHUNKS_MIN as u64;
+    let small: Vec<_> = (0..100).map(|index| Write::Append { index, record: record(index, 10) }).collect();
+    database.write(&small).unwrap();
+    // This record takes ten chunks.
+    append(&mut database, 100, 9 * CHUNK_BYTES);
+    assert_eq!(database.remove_some(0..101).unwrap(), slice + 10);
+    assert_eq!(database.remove_some(slice + 10..101).unwrap(), 2 * slice + 10);
+    assert_eq!(database.bounds().unwrap(), Some((2 * slice + 10, 100)));
+    database.write(&[Write::Remove { indexes: 0..90 }]).unwrap();
+    assert_eq!(database.remove_some(90..101).unwrap(), 100, "a slice may end inside a record");
+    assert_eq!(database.remove_some(100..101).unwrap(), 101);
+    assert_eq!(database.bounds().unwrap(), None);
+}
+
+#[test]
+fn an_incomplete_last_record_is_dropped_at_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    append(&mut database, 1, 100);
+    append(&mut database, 2, 100_000);
+    database.log.pop_max().unwrap();
+    drop(database);
+    assert_eq!(open(directory.path()).read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100))]);
+}
+
+#[test]
+fn a_database_keeps_the_segment_size_of_a_former_version() {
+    for segment_bytes in [512 << 10, 2 << 20, 8 << 20] {
+        let directory = tempfile::tempdir().unwrap();
+        create(&directory.path().join("log"), segment_bytes).unwrap();
+        append(&mut open(directory.path()), 1, 100_000);
+        let database = open(directory.path());
+        assert_eq!(database.db.context.segment_size, segment_bytes);
+        assert_eq!(database.read(0..5, usize::MAX).unwrap(), vec![(1, record(1, 100_000))]);
+    }
+}
+
+#[test]
+fn a_batch_of_four_large_values_takes_one_sync() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    let synced_to = database.synced_to;
+    (0..4).for_each(|index| append(&mut database, index, 64 << 10));
+    assert_eq!(database.synced_to, synced_to, "the batch was synced before its end");
+}
+
+#[test]
+fn a_database_without_its_segment_size_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    append(&mut open(directory.path()), 1, 10);
+    std::fs::write(directory.path().join("log/conf"), b"").unwrap();
+    let refused = Database::open(&directory.path().join("log")).err().unwrap();
+    assert_eq!(refused.kind(), std::io::ErrorKind::InvalidData, "{refused}");
+}
+
+#[test]
+fn leftovers_of_an_interrupted_open_or_creation_do_no_harm() {
+    let directory = tempfile::tempdir().unwrap();
+    append(&mut open(directory.path()), 1, 10);
+    std::fs::write(directory.path().join("log/snap.0000000000000000.generating"), b"half").unwrap();
+    std::fs::create_dir(directory.path().join("other.new")).unwrap();
+    std::fs::write(directory.path().join("other.new/conf"), b"half").unwrap();
+    assert_eq!(open(directory.path()).bounds().unwrap(), Some((1, 1)));
+    assert_eq!(Database::open(&directory.path().join("other")).unwrap().bounds().unwrap(), None);
+}
+
+/// After a damaged record, sled silently skips the rest of that segment but keeps all later
+/// segments. Only the digest reveals that loss.
+#[test]
+fn the_digest_shows_a_change_that_the_database_has_lost() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut database = open(directory.path());
+    database.write(&[Write::Mark { mark: Mark::Vote, value: record(2, 9) }]).unwrap();
+    let digest = database.digest();
+    drop(database);
+    let database = open(directory.path());
+    assert_eq!(database.digest(), digest);
+    database.marks.insert(Mark::Vote.name(), &record(1, 9)[..]).unwrap();
+    drop(database);
+    assert_ne!(open(directory.path()).digest(), digest);
+}

@@ -1,0 +1,199 @@
+//! Helpers for the data directory: they make the directory survive power cuts, set the owner of its
+//! files, and list its contents.
+
+use std::{
+    fs::{self, File, Metadata, Permissions},
+    io::{self, ErrorKind},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
+    path::{Path, PathBuf, absolute},
+};
+
+use rustix::fs::OFlags;
+
+use crate::storage::backends::rules::{Rule, kept};
+
+/// The marker file that exists while a backup is being restored into the directory.
+pub const RESTORING: &str = "restoring";
+/// The file that a process locks while it uses the data directory.
+pub const LOCK: &str = "lock";
+/// The names of all files and subdirectories that a member creates in the directory. Only older
+/// releases create `log.tail`.
+pub(super) const OWN: [&str; 7] = [LOCK, RESTORING, "log", "log.new", "log.synced", "log.tail", "snapshots"];
+/// The names of files and directories that may already exist on a fresh volume. Hidden files are
+/// allowed too.
+pub(super) const OF_VOLUMES: [&str; 7] = [
+    "lost+found",
+    "System Volume Information",
+    "$RECYCLE.BIN",
+    "aquota.user",
+    "aquota.group",
+    "quota.user",
+    "quota.group",
+];
+
+/// Creates a directory and any missing ancestors. They are durable when this function returns.
+///
+/// # Errors
+/// If a directory can't be created or synced.
+pub fn make(path: &Path) -> io::Result<()> {
+    create(path)?;
+    sync_names(path)
+}
+
+/// Creates directories like [`make`], but doesn't sync them. Returns the directories created,
+/// innermost first.
+///
+/// # Errors
+/// If a directory can't be created.
+pub fn create(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let missing = path.ancestors().take_while(|above| !above.as_os_str().is_empty() && !above.exists());
+    let missing: Vec<PathBuf> = missing.map(Path::to_owned).collect();
+    fs::create_dir_all(path)?;
+    missing.iter().rev().try_for_each(|made| give_to_owner(made))?;
+    Ok(missing)
+}
+
+/// Syncs the parent of a directory and all further ancestors, so that the directory's path is
+/// durable even if another process created it. Otherwise a power cut could lose the directory,
+/// along with all the data that was synced in it.
+///
+/// # Errors
+/// Any I/O error from the disk.
+pub fn sync_names(path: &Path) -> io::Result<()> {
+    if !kept(Rule::DirectorySynced) {
+        return Ok(());
+    }
+    // Symbolic links on the path must be durable too.
+    let (real, named) = (path.canonicalize()?, absolute(path)?);
+    let mut synced: Vec<&Path> = Vec::new();
+    for above in real.ancestors().skip(1).chain(named.ancestors().skip(1)) {
+        if synced.contains(&above) {
+            continue;
+        }
+        synced.push(above);
+        match File::open(above).and_then(|directory| directory.sync_all()) {
+            // Under systemd, the parent directory may be readable only by root. Sync the whole file
+            // system instead. That may take long, so do it only if the log doesn't exist yet.
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                if !path.join("log").exists() {
+                    rustix::fs::syncfs(File::open(path)?)?;
+                }
+            }
+            // The file system is read-only, or doesn't support syncing.
+            Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::InvalidInput) => {}
+            done => done?,
+        }
+    }
+    Ok(())
+}
+
+/// Lists a data directory. Returns the names that a member created, and the first unexpected name,
+/// if any. Names that are normal on a fresh volume aren't treated as unexpected.
+///
+/// # Errors
+/// If the directory can't be read.
+pub fn contents(path: &Path) -> io::Result<(Vec<&'static str>, Option<String>)> {
+    let (mut own, mut other) = (Vec::new(), None);
+    for entry in fs::read_dir(path)? {
+        let name = entry?.file_name();
+        let name = name.to_string_lossy();
+        match OWN.iter().find(|own| **own == name) {
+            Some(name) => own.push(*name),
+            None if name.starts_with('.') || OF_VOLUMES.contains(&&*name) => {}
+            None => other = Some(name.into_owned()),
+        }
+    }
+    Ok((own, other))
+}
+
+/// If root created any of the member's files, makes the directory's owner the owner of those files
+/// too, so that a server running as that user can use them.
+///
+/// # Errors
+/// Any I/O error from the disk.
+pub fn give_all_to_owner(path: &Path) -> io::Result<()> {
+    if rustix::process::geteuid().is_root() {
+        for name in OWN {
+            give_below(&path.join(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn give_below(path: &Path) -> io::Result<()> {
+    give_to_owner(path)?;
+    if fs::symlink_metadata(path).is_ok_and(|found| found.is_dir()) {
+        for entry in fs::read_dir(path)? {
+            give_below(&entry?.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// If root created this file or directory, and its parent directory belongs to another user, makes
+/// that user the owner.
+///
+/// # Errors
+/// Any I/O error from the disk.
+pub fn give_to_owner(path: &Path) -> io::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let around = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let owner = fs::metadata(around)?;
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_file() || found.is_dir() => {}
+        _ => return Ok(()),
+    }
+    let given = File::options()
+        .read(true)
+        .custom_flags(OFlags::NOFOLLOW.bits().cast_signed())
+        .open(path)
+        .and_then(|file| give(&file, &owner));
+    match given {
+        // Ignore these errors: in containers and on network file systems, root may lack the right
+        // to change owners. The file may also have been deleted.
+        Err(error) if matches!(error.kind(), ErrorKind::PermissionDenied | ErrorKind::NotFound) => Ok(()),
+        given => given,
+    }
+}
+
+fn give(file: &File, owner: &Metadata) -> io::Result<()> {
+    let found = file.metadata()?;
+    // Change only files that root owns. Skip files that have a second hard link: a user could have
+    // hard-linked any of root's files into this directory in order to become that file's owner.
+    if found.uid() != 0 || (found.is_file() && found.nlink() > 1) {
+        return Ok(());
+    }
+    // Kubernetes grants access to a volume through the volume's group. So if the directory is
+    // group-writable, make the file group-writable too.
+    let shared = match owner.mode() & 0o2020 {
+        bits if bits & 0o020 == 0 || owner.gid() == 0 => 0,
+        bits if found.is_dir() => 0o070 | bits,
+        _ => 0o060,
+    };
+    let mode = found.mode() & 0o7777;
+    if (found.uid(), found.gid(), mode) == (owner.uid(), owner.gid(), mode | shared) {
+        return Ok(());
+    }
+    fchown(file, Some(owner.uid()), Some(owner.gid()))?;
+    file.set_permissions(Permissions::from_mode(mode | shared))?;
+    file.sync_all()
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_contents_of_a_new_volume_are_ignored() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["lost+found", ".snapshot", ".Trash-0", "System Volume Information"] {
+            fs::create_dir(directory.path().join(name)).unwrap();
+        }
+        assert_eq!(contents(directory.path()).unwrap(), (Vec::new(), None));
+        fs::write(directory.path().join("log.tail"), "").unwrap();
+        fs::write(directory.path().join("thesis"), "").unwrap();
+        assert_eq!(contents(directory.path()).unwrap(), (vec!["log.tail"], Some("thesis".to_owned())));
+    }
+}

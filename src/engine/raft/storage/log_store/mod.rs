@@ -1,0 +1,517 @@
+//! Implements openraft's log storage on top of any [`LogEngine`].
+//!
+//! [`RaftLogStorage::append`] puts an entry into the cache, from which the entry can be read
+//! immediately. It also queues the entry for the [`worker`], which notifies openraft once the entry
+//! is durable. Reads come from the cache, or from the disk if a follower lags far behind. The marks
+//! (the vote, the commit index and the last purged id) are kept in memory too, and are read from
+//! the disk only at startup.
+
+use std::{
+    fmt::Debug,
+    io,
+    ops::{Bound, Range, RangeBounds},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+};
+
+use bytes::Bytes;
+use futures::Stream;
+use openraft::{LogState, RaftLogReader, storage::RaftLogStorage};
+use parking_lot::Mutex;
+use prost::Message;
+use ringfence_proto::storage as pb;
+
+mod cache;
+pub mod record;
+pub mod scan;
+mod sizes;
+mod worker;
+
+use cache::Cache;
+use record::missing;
+use ringfence_replica::blocking;
+use scan::Scan;
+use sizes::Sizes;
+use worker::{Job, Progress, Storage, Worker};
+
+use super::{
+    backends::{LogEngine, Mark, Write},
+    free_space::FreeSpace,
+    growth::Growth,
+    stall::Stall,
+};
+use crate::{
+    codec,
+    failure::Failure,
+    types::{Flushed, LogEntry, LogId, TypeConfig, Vote},
+};
+
+/// Entries are added to a replication request until it reaches this size. The size is well under
+/// the message limit, because the last entry added may overshoot by up to the maximum size of an
+/// entry.
+pub const REPLICATE_BYTES_MAX: usize = 4 << 20;
+/// The maximum bytes of entries that are read at a time in order to be applied.
+const APPLY_BYTES_MAX: usize = 1 << 20;
+
+tokio::task_local! {
+    /// A flag that is in scope while a replication stream is being polled. The flag becomes true if
+    /// the stream can't continue, because the next entry that it needs has been purged.
+    pub static NEXT_ENTRY_PURGED: Arc<AtomicBool>;
+}
+
+/// The Raft log. Clones share one log.
+#[derive(Clone)]
+pub struct LogStore {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    engine: Arc<dyn LogEngine>,
+    storage: Storage,
+    index: Arc<Mutex<Index>>,
+    /// Entries above this index are never purged. This is the last index of the second-newest
+    /// snapshot. If the newest snapshot is damaged, the state is rebuilt from the second-newest
+    /// snapshot and those entries.
+    floor: AtomicU64,
+    /// Replication streams treat the entries below this index as purged.
+    sendable: AtomicU64,
+    growth: Arc<Growth>,
+    free_space: FreeSpace,
+    stall: Stall,
+}
+
+/// The log's in-memory metadata.
+#[derive(Default)]
+struct Index {
+    purged: Option<LogId>,
+    /// The index of the first entry. If the log is empty, the index that the next entry gets.
+    first: u64,
+    /// The id of the last entry; `None` if the log has no unpurged entries.
+    last: Option<LogId>,
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    /// Whether the commit index has changed since it was last written to disk.
+    committed_is_new: bool,
+    cache: Cache,
+    sizes: Sizes,
+}
+
+impl Index {
+    /// Returns the encoded commit index if it still has to be written, and clears
+    /// `committed_is_new`.
+    fn take_committed(&mut self) -> Option<Bytes> {
+        let committed = self.committed.filter(|_| std::mem::take(&mut self.committed_is_new))?;
+        Some(record::seal_mark(Mark::Committed, &codec::log_id_to(&committed).encode_to_vec()))
+    }
+}
+
+impl Progress for Mutex<Index> {
+    fn durable(&self, last: u64) {
+        self.lock().cache.durable(last);
+    }
+
+    #[cfg(not(madsim))]
+    fn take_committed(&self) -> Option<Bytes> {
+        let mut index = self.lock();
+        // While a snapshot is being installed, the commit index may be ahead of everything on the
+        // disk. Don't write the commit index until the log has caught up.
+        let (committed, end) = index.committed.zip(index.last.or(index.purged))?;
+        (committed <= end && committed.index <= end.index).then(|| index.take_committed()).flatten()
+    }
+}
+
+impl LogStore {
+    /// Opens the log that `scan` describes.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub(crate) fn open(
+        engine: Arc<dyn LogEngine>,
+        scan: Scan,
+        failure: Arc<Failure>,
+        growth: Arc<Growth>,
+        free_space: FreeSpace,
+        stall: Stall,
+    ) -> io::Result<Self> {
+        let first = scan.first();
+        finish_purge(&*engine, first)?;
+        let Scan { purged, committed, vote, last, sizes } = scan;
+        let index = Index { purged, first, last, vote, committed, sizes, ..Index::default() };
+        let index = Arc::new(Mutex::new(index));
+        let storage = Storage::start(Worker::new(engine.clone(), failure, stall.clone(), first, index.clone()))?;
+        let (floor, sendable) = (AtomicU64::new(u64::MAX), AtomicU64::new(0));
+        Ok(Self { shared: Arc::new(Shared { engine, storage, index, floor, sendable, growth, free_space, stall }) })
+    }
+
+    /// The index of the last purged entry.
+    pub fn purged(&self) -> Option<u64> {
+        self.shared.index.lock().purged.map(|id| id.index)
+    }
+
+    /// The id of the last entry, even if it is purged.
+    pub fn end(&self) -> Option<LogId> {
+        let index = self.shared.index.lock();
+        index.last.or(index.purged)
+    }
+
+    /// Whether the log has never had an entry appended or a snapshot installed.
+    pub fn is_empty(&self) -> bool {
+        self.end().is_none()
+    }
+
+    /// The durable vote. This member has granted no newer vote, and followed no newer leader.
+    pub fn vote(&self) -> Option<Vote> {
+        self.shared.index.lock().vote
+    }
+
+    /// Forgets the vote in memory. The vote on disk stays until the next vote overwrites it.
+    pub fn forget_vote(&self) {
+        self.shared.index.lock().vote = None;
+    }
+
+    /// Writes the node's identity. Durable when this returns.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn save_identity(&self, identity: pb::Identity) -> io::Result<()> {
+        let value = record::seal_mark(Mark::Identity, &identity.encode_to_vec());
+        self.submit(|done| Job::Mark { mark: Mark::Identity, value, done }).await
+    }
+
+    /// Returns the index after which the entries up to `last` take about `bytes` bytes. Returns
+    /// `None` if all entries together take less.
+    pub fn before(&self, last: u64, bytes: u64) -> Option<u64> {
+        self.shared.index.lock().sizes.before(last, bytes)
+    }
+
+    /// Protects entries above this index from purging.
+    pub fn keep_above(&self, index: u64) {
+        self.shared.floor.store(index, Ordering::Release);
+    }
+
+    /// Ends the replication streams that need entries up to this index, so that a purge of those
+    /// entries no longer waits for them.
+    pub fn stop_sending_up_to(&self, index: u64) {
+        self.shared.sendable.fetch_max(index + 1, Ordering::AcqRel);
+    }
+
+    /// In simulation, waits as long as writing and syncing a file would take. The simulated disk
+    /// itself writes files instantly.
+    #[cfg(madsim)]
+    pub async fn file_written(&self) {
+        /// One sync for the file and one for its directory.
+        const SYNCS: u32 = 2;
+        tokio::time::sleep(self.shared.engine.sync_time() * SYNCS).await;
+    }
+
+    /// The log's size on disk, in bytes.
+    pub fn disk_bytes(&self) -> u64 {
+        self.shared.engine.disk_bytes()
+    }
+
+    /// Returns the space of purged entries to the file system, if that is possible with `room` free
+    /// bytes. Other writes wait meanwhile.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    pub async fn shrink(&self, room: u64) -> io::Result<()> {
+        self.submit(|done| Job::Shrink { room, done }).await?;
+        self.submit(|done| Job::Sync { done }).await
+    }
+
+    /// Syncs the queued writes and releases the disk. Nothing can be written afterwards.
+    pub async fn close(&self) {
+        let (done, synced) = tokio::sync::oneshot::channel();
+        self.shared.storage.submit(match self.shared.index.lock().take_committed() {
+            Some(value) => Job::Mark { mark: Mark::Committed, value, done },
+            None => Job::Sync { done },
+        });
+        // Ignore the result: the worker has already recorded any error as the node's failure.
+        let _ = synced.await;
+        let shared = self.shared.clone();
+        let _ = blocking(move || shared.storage.close()).await;
+    }
+
+    async fn submit(&self, job: impl FnOnce(worker::Done) -> Job) -> io::Result<()> {
+        let (done, result) = tokio::sync::oneshot::channel();
+        let _waiting = self.shared.stall.wait();
+        self.shared.storage.submit(job(done));
+        result.await.map_err(|_| io::Error::other("the log is closed"))?
+    }
+
+    /// Reads the existing entries in this range, in order, until their total size exceeds
+    /// `bytes_max`. If the first entries in the range are purged, the result begins at a later
+    /// index than `start`.
+    async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
+        loop {
+            let from_disk = {
+                let index = self.shared.index.lock();
+                let start = start.max(index.first);
+                let end = end.min(index.last.map_or(index.first, |last| last.index + 1));
+                if start >= end {
+                    return Ok(Vec::new());
+                }
+                match index.cache.first() {
+                    Some(cached) if cached <= start => return Ok(index.cache.read(start..end, bytes_max)),
+                    cached => start..end.min(cached.unwrap_or(end)),
+                }
+            };
+            match self.read_disk(from_disk.clone(), end, bytes_max).await {
+                // The entries were purged while they were being read, so try again.
+                Err(_) if self.shared.index.lock().first > from_disk.start => {}
+                read => return read,
+            }
+        }
+    }
+
+    /// Reads the entries in `wanted` from the disk, and then adds the cached entries that follow
+    /// them.
+    async fn read_disk(&self, wanted: Range<u64>, end: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
+        let (engine, indexes) = (self.shared.engine.clone(), wanted.clone());
+        let (mut entries, bytes) = blocking(move || read_entries(&*engine, indexes, bytes_max)).await??;
+        let next = wanted.start + entries.len() as u64;
+        if next == wanted.end && next < end && bytes < bytes_max {
+            entries.extend(self.shared.index.lock().cache.read(next..end, bytes_max - bytes));
+        }
+        Ok(entries)
+    }
+}
+
+/// Reads and decodes consecutive entries, and also returns their size. This call blocks.
+fn read_entries(engine: &dyn LogEngine, indexes: Range<u64>, bytes_max: usize) -> io::Result<(Vec<LogEntry>, usize)> {
+    let records = engine.read(indexes.clone(), bytes_max)?;
+    let mut entries = Vec::with_capacity(records.len());
+    let mut bytes = 0;
+    for (expected, (index, record)) in indexes.zip(&records) {
+        if *index != expected {
+            return Err(missing(expected));
+        }
+        bytes += record.len();
+        entries.push(record::open_entry(*index, record)?);
+    }
+    Ok((entries, bytes))
+}
+
+fn begins_at(entries: &[LogEntry], index: u64) -> bool {
+    entries.first().is_some_and(|first| first.log_id.index == index)
+}
+
+/// Removes the records that an interrupted purge left behind.
+fn finish_purge(engine: &dyn LogEngine, first: u64) -> io::Result<()> {
+    if let Some((on_disk, _)) = engine.bounds()?
+        && on_disk < first
+    {
+        engine.write(&[Write::Remove { indexes: on_disk..first }])?;
+        engine.sync()?;
+    }
+    Ok(())
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<LogEntry>, io::Error> {
+        let (start, end) = bounds(&range);
+        let mut entries: Vec<LogEntry> = Vec::new();
+        loop {
+            let next = entries.last().map_or(start, |last| last.log_id.index + 1);
+            let more = self.read(next, end, REPLICATE_BYTES_MAX).await?;
+            if more.is_empty() {
+                return Ok(entries);
+            }
+            if !begins_at(&more, next) {
+                // A purge happened between two reads, and removed the entries that were already
+                // read. Drop those entries, so that the result has no gap.
+                entries.clear();
+            }
+            entries.extend(more);
+        }
+    }
+
+    /// Returns no entries if the entry at `start` is purged; see [`NEXT_ENTRY_PURGED`].
+    ///
+    /// A replication stream may ask for an entry that is already purged, because openraft resumes
+    /// an older replication command while a snapshot is being sent. Returning only the later
+    /// entries would leave a gap in the follower's log.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, io::Error> {
+        let end_stream = || NEXT_ENTRY_PURGED.try_with(|purged| purged.store(true, Ordering::Release)).is_ok();
+        if start < self.shared.sendable.load(Ordering::Acquire) && end_stream() {
+            return Ok(Vec::new());
+        }
+        let entries = self.read(start, end, REPLICATE_BYTES_MAX).await?;
+        if begins_at(&entries, start) {
+            return Ok(entries);
+        }
+        if self.purged().is_some_and(|purged| purged >= start) {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::PURGED_UNDER_READER);
+            end_stream();
+        }
+        Ok(Vec::new())
+    }
+
+    async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<LogEntry, io::Error>> + Send
+    where
+        RB: RangeBounds<u64> + Clone + Debug + Send,
+    {
+        let (start, end) = bounds(&range);
+        let pages = futures::stream::unfold(Some((self.clone(), start)), move |state| async move {
+            let (log, next) = state?;
+            match log.read(next, end, APPLY_BYTES_MAX).await {
+                // Entries are never purged before they are applied, so a gap here is an error.
+                Ok(entries) if !entries.is_empty() && !begins_at(&entries, next) => {
+                    Some((vec![Err(missing(next))], None))
+                }
+                Ok(entries) => {
+                    let last = entries.last()?.log_id.index;
+                    let page: Vec<_> = entries.into_iter().map(Ok).collect();
+                    Some((page, Some((log, last + 1))))
+                }
+                Err(error) => Some((vec![Err(error)], None)),
+            }
+        });
+        Box::pin(futures::StreamExt::flat_map(pages, futures::stream::iter))
+    }
+
+    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
+        Ok(self.vote())
+    }
+}
+
+fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(start) => start.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(end) => end.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    (start, end)
+}
+
+impl RaftLogStorage<TypeConfig> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, io::Error> {
+        let index = self.shared.index.lock();
+        Ok(LogState { last_purged_log_id: index.purged, last_log_id: index.last.or(index.purged) })
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        let value = record::seal_mark(Mark::Vote, &codec::vote_to(vote).encode_to_vec());
+        self.submit(|done| Job::Mark { mark: Mark::Vote, value, done }).await?;
+        self.shared.index.lock().vote = Some(*vote);
+        Ok(())
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
+        // Don't wait for the commit index to be durable. The stored index only lets a restarted
+        // member apply entries before it has heard from a leader. The index is written with the
+        // next entries, or when the worker is idle.
+        if let Some(committed) = committed {
+            let mut index = self.shared.index.lock();
+            index.committed = Some(committed);
+            index.committed_is_new = true;
+        }
+        Ok(())
+    }
+
+    async fn read_committed(&mut self) -> Result<Option<LogId>, io::Error> {
+        let index = self.shared.index.lock();
+        // Never report a commit index beyond the log's end. The commit index is written after the
+        // entries that it covers, so a crash doesn't leave it ahead of those entries. After a
+        // snapshot was installed, the commit index may be lower than the purged index.
+        Ok(index.committed.min(index.last.or(index.purged)))
+    }
+
+    async fn append<I>(&mut self, entries: I, flushed: Flushed) -> Result<(), io::Error>
+    where
+        I: IntoIterator<Item = LogEntry> + Send,
+        I::IntoIter: Send,
+    {
+        let mut index = self.shared.index.lock();
+        let mut records = Vec::new();
+        for entry in entries {
+            if index.last.is_none() {
+                index.first = entry.log_id.index;
+            }
+            let record = record::seal_entry(&entry);
+            index.sizes.add(entry.log_id.index, record.len() as u64);
+            records.push((entry.log_id.index, record));
+            index.last = Some(entry.log_id);
+            index.cache.push(entry);
+        }
+        let committed = index.take_committed();
+        drop(index);
+        let bytes = records.iter().map(|(_, record)| record.len() as u64).sum();
+        self.shared.growth.appended(records.len() as u64, bytes);
+        self.shared.free_space.appended(bytes);
+        self.shared.storage.submit(Job::Append { committed, records, flushed });
+        Ok(())
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
+        let from = last.map_or(0, |last| last.index + 1);
+        {
+            let mut index = self.shared.index.lock();
+            #[cfg(madsim)]
+            if index.last.is_some_and(|end| end.index >= from) {
+                ringfence_probes::hit(ringfence_probes::marks::LOG_TRUNCATED);
+            }
+            index.cache.truncate(from);
+            index.sizes.truncate(from);
+            if index.last.is_some_and(|end| end.index >= from) {
+                index.last = last.filter(|last| last.index >= index.first);
+            }
+        }
+        self.submit(|done| Job::Truncate { from, done }).await
+    }
+
+    async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
+        let upto = self.lower_to_floor(upto).await?;
+        {
+            let mut index = self.shared.index.lock();
+            if index.purged.is_some_and(|purged| purged.index >= upto.index) {
+                return Ok(());
+            }
+            #[cfg(madsim)]
+            if index.last.is_some_and(|last| last.index > upto.index) {
+                ringfence_probes::hit(ringfence_probes::marks::LOG_PURGED);
+            }
+            index.purged = Some(upto);
+            index.first = upto.index + 1;
+            index.last = index.last.filter(|last| last.index > upto.index);
+            index.cache.purge(upto.index);
+            index.sizes.purge(upto.index);
+        }
+        let value = record::seal_mark(Mark::Purged, &codec::log_id_to(&upto).encode_to_vec());
+        self.submit(|done| Job::Purge { upto: upto.index, value, done }).await
+    }
+}
+
+impl LogStore {
+    /// Lowers a purge's last index to `floor`, because the entries above `floor` must be kept. A
+    /// purge beyond the log's end isn't lowered; such a purge happens after a snapshot is
+    /// installed.
+    async fn lower_to_floor(&self, upto: LogId) -> io::Result<LogId> {
+        let floor = self.shared.floor.load(Ordering::Acquire);
+        let past_end = self.shared.index.lock().last.is_none_or(|last| last.index < upto.index);
+        if past_end || floor >= upto.index {
+            return Ok(upto);
+        }
+        let entry = self.read(floor, floor + 1, 1).await?.into_iter().next();
+        // If the floor is below the first entry, there is nothing to purge, so keep the current
+        // purged id.
+        Ok(entry.map_or_else(|| self.shared.index.lock().purged.unwrap_or(upto), |entry| entry.log_id))
+    }
+}

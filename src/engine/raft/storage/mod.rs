@@ -1,0 +1,12 @@
+//! The member's disk: its identity, log and snapshots, and the state machine that they feed.
+
+pub mod backends;
+pub mod disk;
+pub mod disk_records;
+pub mod free_space;
+pub mod growth;
+pub mod identity;
+pub mod log_store;
+pub mod snapshots;
+pub mod stall;
+pub mod state_machine;

@@ -1,0 +1,161 @@
+//! The directory operations that snapshots need, as a trait that a simulated disk can implement.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    path::{Path, PathBuf},
+};
+
+use crate::storage::{
+    backends::rules::{Rule, kept},
+    disk::directory::give_to_owner,
+};
+
+/// The number of unsynced bytes after which a file is synced.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// A file that is being written.
+pub trait FileWriter: Write + Send {
+    /// Returns when everything written is on the disk.
+    ///
+    /// # Errors
+    /// Any I/O error from the disk.
+    fn sync(&mut self) -> io::Result<()>;
+}
+
+/// A flat directory. Its calls block.
+pub trait Files: Send + Sync + 'static {
+    /// Lists all file names, in no particular order.
+    ///
+    /// # Errors
+    /// If the directory can't be read.
+    fn list(&self) -> io::Result<Vec<String>>;
+
+    /// Creates an empty file, replacing any file with this name.
+    ///
+    /// # Errors
+    /// If the directory can't be written.
+    fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>>;
+
+    /// Opens a file for reading, and returns its length too. The reader keeps working even if the
+    /// file is removed meanwhile.
+    ///
+    /// # Errors
+    /// If it isn't there or can't be read.
+    fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)>;
+
+    /// Renames a synced file. The rename is durable when this returns.
+    ///
+    /// # Errors
+    /// If the directory can't be written.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Removes a file, if it is there.
+    ///
+    /// # Errors
+    /// If the directory can't be written.
+    fn remove(&self, name: &str) -> io::Result<()>;
+}
+
+/// Makes a file's or directory's name durable by syncing its parent directory.
+///
+/// # Errors
+/// If the parent can't be opened or synced.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => File::open(parent)?.sync_all(),
+        _ => File::open(".")?.sync_all(),
+    }
+}
+
+/// A directory in the real file system.
+#[derive(Debug)]
+pub struct RealFiles {
+    directory: PathBuf,
+}
+
+impl RealFiles {
+    /// Creates the directory if it doesn't exist. Its parent must exist.
+    ///
+    /// # Errors
+    /// If the directory can't be created.
+    pub fn open(directory: &Path) -> io::Result<Self> {
+        fs::create_dir_all(directory)?;
+        sync_parent(directory)?;
+        Ok(Self { directory: directory.to_owned() })
+    }
+}
+
+/// Syncs a file in pieces while it is written. A sync of the log waits for all pending disk writes,
+/// so syncing a whole snapshot at once would block the log for that whole time.
+struct IncrementalSync {
+    file: File,
+    unsynced: usize,
+}
+
+impl Write for IncrementalSync {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.unsynced += written;
+        if self.unsynced >= PIECE_BYTES {
+            self.file.sync_data()?;
+            self.unsynced = 0;
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl FileWriter for io::BufWriter<IncrementalSync> {
+    fn sync(&mut self) -> io::Result<()> {
+        self.flush()?;
+        self.get_ref().file.sync_all()
+    }
+}
+
+impl Files for RealFiles {
+    fn list(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.directory)? {
+            // Snapshot names are UTF-8, so skip all other names.
+            names.extend(entry?.file_name().into_string().ok());
+        }
+        Ok(names)
+    }
+
+    fn create(&self, name: &str) -> io::Result<Box<dyn FileWriter>> {
+        // Recreate the directory if it was deleted: a new snapshot makes the data complete again.
+        if fs::create_dir(&self.directory).is_ok() {
+            give_to_owner(&self.directory)?;
+            sync_parent(&self.directory)?;
+        }
+        let path = self.directory.join(name);
+        let file = File::create(&path)?;
+        give_to_owner(&path)?;
+        Ok(Box::new(io::BufWriter::new(IncrementalSync { file, unsynced: 0 })))
+    }
+
+    fn open(&self, name: &str) -> io::Result<(Box<dyn Read + Send>, u64)> {
+        let file = File::open(self.directory.join(name))?;
+        let length = file.metadata()?.len();
+        Ok((Box::new(io::BufReader::new(file)), length))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.directory.join(from), self.directory.join(to))?;
+        if !kept(Rule::SnapshotNameSynced) {
+            return Ok(());
+        }
+        File::open(&self.directory)?.sync_all()
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        match fs::remove_file(self.directory.join(name)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        }
+    }
+}

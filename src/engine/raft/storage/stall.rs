@@ -1,0 +1,439 @@
+//! Detects a stalled disk, on which writes neither fail nor finish for seconds.
+//!
+//! A leader can run for a while on such a disk, since entries commit once the followers have them.
+//! But raft blocks while it saves a vote, so the next leader change leaves this node unresponsive
+//! until the disk resumes. If that change happened because another member failed, too few members
+//! might be left to form a majority.
+//!
+//! So a leader with a stalled disk gives up leadership early, provided that the other members'
+//! disks work. It doesn't stand for election again until its own disk has been quick for a while,
+//! and redirects callers meanwhile: see [`crate::leadership::eligibility`].
+//!
+//! The log's writer counts its batches, and a periodic check reads that counter. A stall is
+//! measured in the number of checks, not in elapsed time, so that a pause of the whole process
+//! isn't mistaken for a disk stall.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use openraft_rt::AsyncRuntime;
+use ringfence_replica::Stopping;
+use tokio::sync::Notify;
+
+use crate::runtime::Runtime;
+
+/// The number of checks that fit into the time limit for one batch.
+const CHECKS: u32 = 6;
+/// A batch counts as quick if at most this many checks saw it in progress.
+const QUICK_CHECKS: u32 = CHECKS / 2;
+/// The disk counts as steady again after this many consecutive checks without a slow batch. That
+/// takes four times the stall limit, which is about as long as two elections. The wait keeps a node
+/// with a flaky disk from standing in every election.
+const STEADY_CHECKS: u32 = 4 * CHECKS;
+/// How often, between two checks, a stalled leader tests whether it can give up leadership. Clients
+/// are waiting for the new leader, so this test runs more often than the disk check.
+const POLLS_PER_CHECK: u32 = 10;
+
+/// Tracks whether a node's disk completes the log's writes. Clones share their state.
+#[derive(Clone, Default)]
+pub struct Stall {
+    inner: Arc<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    /// Counts the starts and the ends of batches, so the count is odd while a batch is being
+    /// written.
+    batches: AtomicU64,
+    sync_us: AtomicU64,
+    /// A batch has been in progress for too long.
+    stalled: AtomicBool,
+    /// This disk is stalled, and the other members commit without it.
+    aside: AtomicBool,
+    /// The disk has stalled, and hasn't been quick for long enough since then.
+    unsteady: AtomicBool,
+    /// The number of calls in which raft itself is waiting for the disk. Raft does nothing else
+    /// during such a call.
+    waiting: AtomicUsize,
+    changed: Notify,
+}
+
+/// A change that a check detected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Transition {
+    /// The disk has stalled.
+    Stalled,
+    /// The disk has been quick for long enough.
+    Steady,
+}
+
+/// A node's last log index and last applied index.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogPosition {
+    /// The index of the last entry, whether it is durable yet or not.
+    pub last: u64,
+    /// The index of the last applied entry, which is therefore on the disks of a majority.
+    pub applied: u64,
+}
+
+/// Callbacks through which the member reacts to a stalled disk.
+pub trait StallObserver {
+    /// Returns the member's last log index and last applied index.
+    fn log_position(&self) -> LogPosition;
+    /// Called when the disk stalls.
+    fn stalled(&self);
+    /// Called repeatedly while this member should hand leadership to another member.
+    fn step_aside(&self);
+    /// Called when the disk has been quick for long enough.
+    fn recovered(&self);
+}
+
+/// The results of the checks so far.
+#[derive(Debug, Default)]
+struct Checks {
+    /// The value of the batch counter at the last check.
+    batches: u64,
+    /// The number of consecutive checks that saw the same batch in progress.
+    under_way: u32,
+    /// The log's last index when a check first saw the current batch. It is updated every
+    /// [`CHECKS`] checks.
+    last: u64,
+    /// A majority has committed the entry `last` without this disk, so the other members' disks
+    /// work.
+    others_commit: bool,
+    /// Consecutive checks without a slow batch.
+    quick: u32,
+    /// The length of the slowest batch since the disk was last steady, measured in checks.
+    longest: u32,
+}
+
+/// While this guard exists, raft counts as waiting for the disk.
+pub struct Waiting<'a>(&'a Stall);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.inner.waiting.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl LogPosition {
+    /// Whether all entries in the log are applied.
+    pub fn is_settled(self) -> bool {
+        self.applied >= self.last
+    }
+}
+
+impl Checks {
+    fn add(&mut self, batches: u64, log_position: LogPosition) {
+        let same = std::mem::replace(&mut self.batches, batches) == batches;
+        self.under_way = match batches % 2 {
+            0 => 0,
+            _ if same => self.under_way.saturating_add(1),
+            _ => 1,
+        };
+        if self.under_way % CHECKS == 1 {
+            self.others_commit = self.under_way > 1 && log_position.applied >= self.last;
+            self.last = log_position.last;
+        }
+        self.quick = if self.under_way > QUICK_CHECKS { 0 } else { self.quick.saturating_add(1) };
+        self.longest = self.longest.max(self.under_way);
+    }
+}
+
+impl Stall {
+    /// Records the start of a batch. Only the log's writer calls this and [`Stall::ended`].
+    pub fn begun(&self) {
+        self.inner.batches.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Records that the batch is on the disk, or has failed.
+    pub fn ended(&self) {
+        self.inner.batches.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Adds a sync's duration to the moving average.
+    #[cfg(not(madsim))]
+    pub fn synced(&self, took: Duration) {
+        let (average, took) = (self.sync_us(), u64::try_from(took.as_micros()).unwrap_or(0));
+        self.inner.sync_us.store(if average == 0 { took } else { (average * 3 + took) / 4 }, Ordering::Relaxed);
+    }
+
+    /// The moving average of the syncs, in microseconds; 0 before the first.
+    pub fn sync_us(&self) -> u64 {
+        self.inner.sync_us.load(Ordering::Relaxed)
+    }
+
+    /// Returns a guard. While the guard exists, raft counts as waiting for the disk.
+    pub fn wait(&self) -> Waiting<'_> {
+        self.inner.waiting.fetch_add(1, Ordering::SeqCst);
+        if self.is_stalled() {
+            self.inner.changed.notify_waiters();
+        }
+        Waiting(self)
+    }
+
+    /// Whether a batch is being written.
+    #[cfg(all(test, not(madsim)))]
+    pub fn is_under_way(&self) -> bool {
+        self.inner.batches.load(Ordering::Acquire) % 2 == 1
+    }
+
+    /// Whether a batch has been in progress for too long.
+    pub fn is_stalled(&self) -> bool {
+        self.inner.stalled.load(Ordering::SeqCst)
+    }
+
+    /// Whether this disk stalls while the other members' disks work. This node doesn't lead
+    /// meanwhile.
+    pub fn is_aside(&self) -> bool {
+        self.inner.aside.load(Ordering::Acquire)
+    }
+
+    /// Whether the disk is stalled, or has stalled recently.
+    pub fn is_unsteady(&self) -> bool {
+        self.inner.unsteady.load(Ordering::Acquire)
+    }
+
+    /// Returns a future that resolves when [`Stall::is_stalled`] or [`Stall::is_aside`] may have
+    /// changed. Create it before reading the state, so that no change is missed. Cancel safe.
+    pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
+        self.inner.changed.notified()
+    }
+
+    /// Waits until raft itself is blocked on a stalled disk. In that state, this node applies
+    /// nothing until the disk resumes. Cancel safe.
+    pub async fn holds_raft_up(&self) {
+        loop {
+            let mut changed = pin!(self.changed());
+            changed.as_mut().enable();
+            if self.is_stalled() && self.inner.waiting.load(Ordering::SeqCst) > 0 {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Checks the disk and returns any change of state.
+    fn check(&self, checks: &mut Checks, log_position: LogPosition) -> Option<Transition> {
+        checks.add(self.inner.batches.load(Ordering::Acquire), log_position);
+        // Require one extra check: the batch began at an unknown time before the first check that
+        // saw it.
+        let stalled = checks.under_way > CHECKS;
+        let unsteady = stalled || (self.is_unsteady() && checks.quick < STEADY_CHECKS);
+        let was_unsteady = self.inner.unsteady.swap(unsteady, Ordering::AcqRel);
+        let aside = stalled && checks.others_commit;
+        let was_aside = self.inner.aside.swap(aside, Ordering::AcqRel);
+        if self.inner.stalled.swap(stalled, Ordering::SeqCst) != stalled || was_aside != aside {
+            self.inner.changed.notify_waiters();
+        }
+        match (was_unsteady, unsteady) {
+            (false, true) => Some(Transition::Stalled),
+            (true, false) => Some(Transition::Steady),
+            _ => None,
+        }
+    }
+
+    /// Monitors the disk and notifies the observer, until the node stops. `limit` is how long a
+    /// batch may take.
+    ///
+    /// The limit is the shortest election timeout. A candidate waits that long for a vote, which
+    /// needs a sync, so a node with a slower disk can't take part in elections. A stall below the
+    /// limit is better waited out, because a leader change would take about as long.
+    pub async fn watch(self, limit: Duration, observer: impl StallObserver, stopping: Stopping) {
+        let pause = limit / CHECKS;
+        let mut checks = Checks::default();
+        loop {
+            let parts = if self.is_aside() { POLLS_PER_CHECK } else { 1 };
+            for _ in 0..parts {
+                let Some(()) = stopping.run(Runtime::sleep(pause / parts)).await else { return };
+                // Give up leadership only once all entries are applied. That way all waiting
+                // callers get their answers before raft blocks on saving the next vote. This node
+                // has already stopped proposing new entries.
+                if self.is_aside() && observer.log_position().is_settled() {
+                    observer.step_aside();
+                }
+            }
+            let transition = self.check(&mut checks, observer.log_position());
+            let ms = |checks: u32| u64::try_from((pause * checks).as_millis()).unwrap_or(u64::MAX);
+            match transition {
+                Some(Transition::Stalled) => {
+                    tracing::warn!(
+                        under_way_ms = ms(checks.under_way - 1),
+                        others_go_on = checks.others_commit,
+                        "the disk stalls: a write to the log hangs. This node doesn't stand for election until the disk is fast again, and doesn't lead while the other members commit; check the disk, and what else uses it"
+                    );
+                    observer.stalled();
+                }
+                Some(Transition::Steady) => {
+                    let longest_ms = ms(std::mem::take(&mut checks.longest));
+                    tracing::info!(longest_ms, "the disk doesn't stall any more");
+                    observer.recovered();
+                }
+                None if !self.is_unsteady() => checks.longest = 0,
+                None => {}
+            }
+        }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[derive(Default)]
+    struct Disk {
+        stall: Stall,
+        checks: Checks,
+    }
+
+    impl Disk {
+        /// Runs this many checks and returns the changes.
+        fn run_checks(&mut self, times: u32) -> Vec<Transition> {
+            self.run_checks_at(times, LogPosition::default())
+        }
+
+        /// Runs checks like [`Disk::run_checks`], with these log indexes.
+        fn run_checks_at(&mut self, times: u32, log_position: LogPosition) -> Vec<Transition> {
+            (0..times).filter_map(|_| self.stall.check(&mut self.checks, log_position)).collect()
+        }
+
+        fn batch(&self) {
+            self.stall.begun();
+            self.stall.ended();
+        }
+    }
+
+    #[test]
+    fn an_unfinished_batch_becomes_a_stall_after_the_time_limit() {
+        let mut disk = Disk::default();
+        disk.stall.begun();
+        assert_eq!(disk.run_checks(CHECKS), []);
+        assert!(!disk.stall.is_stalled());
+        assert_eq!(disk.run_checks(1), [Transition::Stalled]);
+        assert!(disk.stall.is_stalled() && disk.stall.is_unsteady());
+        assert_eq!(disk.run_checks(100), [], "a stall is reported only once");
+    }
+
+    #[test]
+    fn a_stalled_leader_steps_aside_if_the_others_commit_without_it() {
+        let mut disk = Disk::default();
+        disk.stall.begun();
+        disk.run_checks_at(1, LogPosition { last: 7, applied: 6 });
+        // New entries arrive, and the earlier ones are committed.
+        disk.run_checks_at(CHECKS - 1, LogPosition { last: 9, applied: 7 });
+        assert!(!disk.stall.is_aside());
+        assert_eq!(disk.run_checks_at(1, LogPosition { last: 9, applied: 7 }), [Transition::Stalled]);
+        assert!(disk.stall.is_aside());
+        disk.stall.ended();
+        disk.run_checks_at(1, LogPosition { last: 9, applied: 9 });
+        assert!(!disk.stall.is_aside());
+    }
+
+    #[test]
+    fn a_leader_stays_while_all_disks_stall_and_steps_aside_once_the_others_recover() {
+        let mut disk = Disk::default();
+        disk.stall.begun();
+        let all = LogPosition { last: 7, applied: 6 };
+        assert_eq!(disk.run_checks_at(CHECKS + 1, all), [Transition::Stalled]);
+        assert!(disk.stall.is_stalled() && !disk.stall.is_aside());
+        // The other disks were slow too, so a leader change wouldn't help.
+        disk.run_checks_at(CHECKS - 1, all);
+        disk.run_checks_at(CHECKS - 1, LogPosition { last: 7, applied: 7 });
+        assert!(disk.stall.is_stalled());
+        disk.run_checks_at(1, LogPosition { last: 7, applied: 7 });
+        assert!(disk.stall.is_aside());
+    }
+
+    #[test]
+    fn many_batches_are_no_stall_however_busy_the_disk_is() {
+        let mut disk = Disk::default();
+        for _ in 0..100 {
+            disk.stall.begun();
+            // Each check sees a different batch.
+            assert_eq!(disk.run_checks(1), []);
+            disk.stall.ended();
+        }
+        for _ in 0..100 {
+            disk.stall.begun();
+            assert_eq!(disk.run_checks(CHECKS), [], "as slow as it may be");
+            disk.stall.ended();
+        }
+    }
+
+    #[test]
+    fn the_stall_ends_with_its_batch_and_the_disk_is_steady_later() {
+        let mut disk = Disk::default();
+        disk.stall.begun();
+        disk.run_checks(CHECKS + 1);
+        disk.stall.ended();
+        assert_eq!(disk.run_checks(1), []);
+        assert!(!disk.stall.is_stalled() && disk.stall.is_unsteady());
+        // The disk is idle, or writes only quick batches.
+        assert_eq!(disk.run_checks(STEADY_CHECKS / 2), []);
+        disk.batch();
+        assert_eq!(disk.run_checks(STEADY_CHECKS / 2 - 2), []);
+        assert_eq!(disk.run_checks(1), [Transition::Steady]);
+        assert!(!disk.stall.is_unsteady());
+    }
+
+    #[test]
+    fn slow_batches_delay_recovery_without_a_new_report() {
+        let mut disk = Disk::default();
+        disk.stall.begun();
+        disk.run_checks(CHECKS + 1);
+        disk.stall.ended();
+        for _ in 0..10 {
+            // The first checks of a batch can't tell whether it is slow.
+            assert_eq!(disk.run_checks(STEADY_CHECKS - QUICK_CHECKS - 1), []);
+            disk.stall.begun();
+            assert_eq!(disk.run_checks(QUICK_CHECKS + 1), []);
+            disk.stall.ended();
+        }
+        disk.stall.begun();
+        assert_eq!(disk.run_checks(CHECKS + 1), [], "another stall");
+        assert!(disk.stall.is_stalled());
+        disk.stall.ended();
+        assert_eq!(disk.run_checks(STEADY_CHECKS), [Transition::Steady]);
+    }
+
+    #[tokio::test]
+    async fn raft_is_held_up_while_it_waits_for_a_stalled_disk() {
+        let mut disk = Disk::default();
+        let stall = disk.stall.clone();
+        let mut held_up = pin!(stall.holds_raft_up());
+        assert!(futures::poll!(held_up.as_mut()).is_pending());
+        disk.stall.begun();
+        let waiting = stall.wait();
+        assert!(futures::poll!(held_up.as_mut()).is_pending(), "it doesn't stall");
+        disk.run_checks(CHECKS + 1);
+        assert!(futures::poll!(held_up).is_ready());
+        drop(waiting);
+
+        let mut held_up = pin!(stall.holds_raft_up());
+        assert!(futures::poll!(held_up.as_mut()).is_pending(), "raft does something else");
+        let _waiting = stall.wait();
+        assert!(futures::poll!(held_up).is_ready());
+    }
+
+    #[tokio::test]
+    async fn a_waiter_wakes_when_a_stall_begins_and_ends() {
+        let mut disk = Disk::default();
+        let stall = disk.stall.clone();
+        for begins in [true, false] {
+            let mut changed = pin!(stall.changed());
+            assert!(futures::poll!(changed.as_mut()).is_pending());
+            match begins {
+                true => stall.begun(),
+                false => stall.ended(),
+            }
+            disk.run_checks(CHECKS + 1);
+            assert!(futures::poll!(changed).is_ready(), "{begins}");
+        }
+    }
+}

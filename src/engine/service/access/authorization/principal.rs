@@ -1,0 +1,209 @@
+//! The caller of a request.
+
+use std::{borrow::Cow, sync::Arc};
+
+use parking_lot::RwLock;
+use ringfence_core::access::{Grants, GrantsOf, UserNamed};
+use ringfence_replica::Replica;
+
+use super::needs::Need;
+use crate::{errors::ServiceError, proposer::wall_ms, telemetry::trace::Trace};
+
+/// The caller of a request. Clones share one cache of the caller's grants.
+#[derive(Clone, Default)]
+pub struct Principal {
+    identity: Arc<Identity>,
+    /// The request's trace. It is behind a pointer to keep `Principal` small, since few requests
+    /// have one.
+    trace: Option<Arc<Trace>>,
+}
+
+/// A callback that checks whether a user's stored password record still matches the password that
+/// the caller logged in with.
+pub type Proof = Box<dyn Fn(&[u8]) -> bool + Send + Sync>;
+
+/// The reason why a token or certificate doesn't identify its bearer.
+pub type Rejection = Cow<'static, str>;
+
+/// A callback that verifies a token again with the issuer's current keys. Those keys may have
+/// changed since the token was first accepted.
+pub type Recheck = Box<dyn Fn() -> Result<(), Rejection> + Send + Sync>;
+
+#[derive(Default)]
+struct Identity {
+    /// The user's name; empty for an anonymous caller.
+    name: String,
+    has_the_machine: bool,
+    /// The reason why the caller's credentials were rejected, if they were.
+    rejected: Option<Rejection>,
+    /// The token's expiry time, in seconds since 1970.
+    until: Option<u64>,
+    /// The token is accepted for this many seconds after its expiry, since clocks differ.
+    leeway: u64,
+    proof: Option<Proof>,
+    recheck: Option<Recheck>,
+    cached_grants: RwLock<Arc<CachedGrants>>,
+}
+
+/// The caller's grants, cached for one revision of the rules.
+#[derive(Default)]
+struct CachedGrants {
+    grants: Grants,
+    disproved: bool,
+    /// The caller logged in with a password, and that user has since been deleted.
+    deleted: bool,
+}
+
+impl Principal {
+    /// Creates a principal from a certificate's name, a token's subject, or a user name.
+    pub(crate) fn named(name: impl Into<String>) -> Self {
+        Identity { name: name.into(), ..Identity::default() }.into()
+    }
+
+    /// Creates a principal from an external issuer's token. The token expires at `until`, in
+    /// seconds since 1970, and is accepted for `leeway` seconds more.
+    pub fn of_issuer(name: impl Into<String>, until: u64, leeway: u64, recheck: Recheck) -> Self {
+        let (until, recheck) = (Some(until), Some(recheck));
+        Identity { name: name.into(), until, leeway, recheck, ..Identity::default() }.into()
+    }
+
+    /// Creates a principal for a password login. The principal is valid until the time `until`, but
+    /// only as long as `proof` accepts the user's password record.
+    pub fn proven(name: impl Into<String>, until: u64, proof: Proof) -> Self {
+        Identity { name: name.into(), until: Some(until), proof: Some(proof), ..Identity::default() }.into()
+    }
+
+    /// Creates the principal for a caller with the machine token, who may do everything. Operators
+    /// use that token to recover from a lockout.
+    #[cfg(any(test, not(madsim)))]
+    pub(crate) fn of_the_machine() -> Self {
+        Identity { has_the_machine: true, ..Identity::default() }.into()
+    }
+
+    /// Creates a caller whose credentials were rejected. Its requests fail with this reason once
+    /// rules are enforced.
+    pub fn rejected(why: impl Into<Rejection>) -> Self {
+        Identity { rejected: Some(why.into()), ..Identity::default() }.into()
+    }
+
+    /// Returns the same caller with this trace attached.
+    #[must_use]
+    pub fn in_trace(self, trace: Option<Trace>) -> Self {
+        Self { trace: trace.map(Arc::new), ..self }
+    }
+
+    /// The request's trace, if it has one.
+    pub fn trace(&self) -> Option<Trace> {
+        self.trace.as_deref().copied()
+    }
+
+    /// The user's name; empty for an anonymous caller.
+    pub fn name(&self) -> &str {
+        &self.identity.name
+    }
+
+    /// Whether the caller has the machine token, which allows everything regardless of the rules.
+    pub fn has_the_machine(&self) -> bool {
+        self.identity.has_the_machine
+    }
+
+    /// The token's expiry time, in milliseconds since 1970. `None` if the caller has no token, or
+    /// has the machine token.
+    pub fn until_wall_ms(&self) -> Option<u64> {
+        Some(self.identity.until?.saturating_mul(1000))
+    }
+
+    /// Checks the caller's credentials against the locally applied state.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`].
+    pub(crate) fn check(&self, replica: &Replica) -> Result<(), ServiceError> {
+        let unidentified = |why| Err(ServiceError::Unidentified(why));
+        let Identity { rejected, until, leeway, proof, recheck, .. } = &*self.identity;
+        if let Some(why) = rejected {
+            return unidentified(why.clone());
+        }
+        if until.is_some_and(|until| until.saturating_add(*leeway) < now()) {
+            return unidentified("the token has expired".into());
+        }
+        if proof.is_some() && self.cached_grants(replica).disproved {
+            return unidentified(
+                "the token is no longer valid: the user's password has changed, or the user was deleted".into(),
+            );
+        }
+        recheck.as_ref().map_or(Ok(()), |recheck| recheck()).map_err(ServiceError::Unidentified)
+    }
+
+    /// Checks the caller's credentials and these permissions against the locally applied rules.
+    pub(crate) fn authorize(&self, replica: &Replica, needs: &[Need]) -> Result<(), ServiceError> {
+        if self.has_the_machine() {
+            return Ok(());
+        }
+        self.check(replica)?;
+        let cached_grants = self.cached_grants(replica);
+        let is_met =
+            |need: &Need| need.is_met(&cached_grants.grants) || (*need == Need::Login && !self.name().is_empty());
+        match needs.iter().find(|need| !is_met(need)) {
+            Some(need) => Err(ServiceError::Forbidden { principal: self.name().to_owned(), what: need.to_string() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the caller logged in as a user that has since been deleted. Such a caller can't
+    /// renew its sessions, even if they hold locks.
+    pub(crate) fn is_deleted(&self, replica: &Replica) -> bool {
+        self.identity.proof.is_some() && self.cached_grants(replica).deleted
+    }
+
+    pub(crate) fn is_admin(&self, replica: &Replica) -> bool {
+        Need::Admin.is_met(&self.cached_grants(replica).grants)
+    }
+
+    /// Whether the locally applied rules grant this permission, regardless of whether they are
+    /// enforced.
+    pub(crate) fn has(&self, replica: &Replica, need: &Need) -> bool {
+        self.has_the_machine() || need.is_met(&self.cached_grants(replica).grants)
+    }
+
+    fn cached_grants(&self, replica: &Replica) -> Arc<CachedGrants> {
+        let rules = replica.rules().rules;
+        let cached = self.identity.cached_grants.read().clone();
+        // The initial cache entry has revision 0, so it looks current in a cluster without rules.
+        // Don't use that entry for a password login, because the login's proof hasn't been checked
+        // yet.
+        if cached.grants.rules == rules && (rules != 0 || self.identity.proof.is_none()) {
+            return cached;
+        }
+        let grants = replica.read(&GrantsOf(self.name())).unwrap_or_default();
+        let (mut disproved, mut deleted) = (false, false);
+        if let Some(proof) = &self.identity.proof {
+            let user = replica.read(&UserNamed(self.name().to_owned()));
+            deleted = user.is_err();
+            disproved = !user.is_ok_and(|user| proof(&user.password));
+        }
+        let cached_grants = Arc::new(CachedGrants { grants, disproved, deleted });
+        // Keep the newer entry: a lookup that began earlier may finish later.
+        let mut last = self.identity.cached_grants.write();
+        if last.grants.rules < cached_grants.grants.rules {
+            *last = cached_grants.clone();
+        }
+        cached_grants
+    }
+}
+
+impl From<Identity> for Principal {
+    fn from(identity: Identity) -> Self {
+        Self { identity: Arc::new(identity), trace: None }
+    }
+}
+
+impl std::fmt::Debug for Principal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Principal").field(&self.name()).finish()
+    }
+}
+
+/// Returns the current time in seconds since 1970.
+pub(crate) fn now() -> u64 {
+    wall_ms() / 1000
+}

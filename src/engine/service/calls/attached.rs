@@ -1,0 +1,103 @@
+//! Calls for protocols whose sessions are attached to a connection, such as ZooKeeper's.
+
+use bytes::Bytes;
+use ringfence_core::{
+    Command, Reply, Request, SessionId,
+    tree::{Acl, Action, Failure, Imported, Node, NodeError, Tree, TreeOp, TreeReply},
+};
+
+use super::service::Service;
+use crate::{
+    access::{
+        authorization::{self, Guarded},
+        quotas::WatchPlace,
+    },
+    errors::ServiceError,
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+impl Service {
+    /// Renews a session on behalf of the connection that opened or attached it. This doesn't check
+    /// ownership, so never pass an id that a client has merely sent in a request. Returns the TTL
+    /// in milliseconds, or `None` if the session isn't alive.
+    ///
+    /// # Errors
+    /// As [`Service::renew`].
+    pub async fn renew_attached(&self, id: SessionId) -> Result<Option<u64>> {
+        Ok(self.renew_any_kind(vec![id]).await?.pop().flatten())
+    }
+
+    /// Creates the tree's root and the protocol's empty system nodes, if they are missing from this
+    /// member's state. Needs no permission. Returns false if ordinary keys already occupy the
+    /// tree's key range.
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub async fn found_tree(&self, system_nodes: &[(&'static str, Acl)]) -> Result<bool> {
+        let member = self.member();
+        let empty = |acl: &Acl| Imported { data: Some(Bytes::new()), acl: acl.clone(), ..Imported::default() };
+        // Import the nodes instead of creating them: an import ignores ACLs, and doesn't advance
+        // the root's counter for sequential nodes.
+        let nodes = system_nodes.iter().map(|(path, acl)| (*path, Action::Import(Box::new(empty(acl)))));
+        let all = [("/", Action::Found)].into_iter().chain(nodes);
+        let (_, state) = member.replica.state();
+        let missing = all.filter(|(path, _)| !matches!(state.read(&Node(path.as_bytes())), Ok(Some(_))));
+        let ops: Vec<_> = missing.map(|(path, action)| TreeOp { path: path.into(), action }).collect();
+        drop(state);
+        if ops.is_empty() {
+            return Ok(true);
+        }
+        let mut request = Request::from(Command::Tree(Tree { ops, ..Tree::default() }));
+        member.check(&request).await?;
+        let rules = member.replica.rules().rules;
+        request.by = authorization::caller(self.principal(), &request.command, rules).filter(|_| rules > 0);
+        let Reply::Tree(TreeReply { results, .. }) = member.proposer.propose_one(request).await?? else {
+            return Err(ServiceError::UnexpectedReply);
+        };
+        Ok(!matches!(results, Err(Failure { error: NodeError::HasChildren, .. })))
+    }
+
+    /// Waits until this member has applied every acknowledged write. The call isn't counted as a
+    /// client request.
+    ///
+    /// # Errors
+    /// [`ServiceError::Read`], [`ServiceError::Apart`].
+    pub async fn catch_up(&self) -> Result<()> {
+        self.member().catch_up().await
+    }
+
+    /// Counts a read that the protocol's own code answers, and checks the caller's permission.
+    ///
+    /// # Errors
+    /// [`ServiceError::Bounded`], [`ServiceError::Forbidden`].
+    pub fn admit_read(&self, request: &dyn Guarded) -> Result<()> {
+        #[cfg(not(madsim))]
+        self.member().history.reads.add_one();
+        self.count_request()?;
+        self.check_locally(request)
+    }
+
+    /// Whether the caller has a permission under the locally applied rules. A refusal isn't
+    /// audited.
+    pub fn is_allowed(&self, request: &dyn Guarded) -> bool {
+        authorization::check(self.member(), self.principal(), request).is_ok()
+    }
+
+    /// Counts a watch against the caller's quota, until the returned value is dropped. This is for
+    /// watches that the protocol's own code manages.
+    ///
+    /// # Errors
+    /// [`ServiceError::Bounded`].
+    pub fn count_watch(&self) -> Result<Option<WatchPlace>> {
+        self.quotas().watch(self.principal())
+    }
+
+    /// Runs a long read on a blocking thread. The long reads of all protocols share one queue.
+    ///
+    /// # Errors
+    /// [`ServiceError::Read`] if the queue is full.
+    pub async fn read_long<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        Ok(self.member().reader.long().run(read).await?)
+    }
+}

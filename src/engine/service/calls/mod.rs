@@ -1,0 +1,11 @@
+//! The calls that one caller can make, and the steps of a read and a write.
+
+pub(crate) mod attached;
+pub(crate) mod fresh_clock;
+pub mod large;
+pub mod service;
+pub(crate) mod session_pool;
+pub(crate) mod users;
+pub mod write_effect;
+pub(crate) mod write_path;
+pub mod writes;

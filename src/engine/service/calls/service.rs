@@ -1,0 +1,451 @@
+//! The service as one caller sees it, and the sequence of steps that each read goes through.
+//!
+//! Frequent calls return boxed futures, so that their code is compiled once in this crate, and not
+//! again in each protocol's crate.
+
+use std::{sync::Arc, time::Instant};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use ringfence_core::{
+    Command, KeyVersion, OpenSession, Refusal, Request, RequestId, Revision, SessionId, State,
+    query::{self, Query, Range, RangeAnswer, Select, SessionView, Stats},
+};
+
+use super::{
+    large::{self, Counted, Large},
+    write_effect::Underway,
+    writes::{Write, random_session_id},
+};
+#[cfg(not(madsim))]
+use crate::access::identity::Identities;
+use crate::{
+    access::{
+        audit::{Audit, Trail},
+        authorization::{self, Guarded, Lasting, Need, Principal},
+        quotas::Bounds,
+    },
+    errors::ServiceError,
+    headers::Header,
+    member::{Leaving, Member},
+    proposer::Renewed,
+    telemetry::trace::{self, Trace, TraceSpan},
+    watch::{Begin, Filter, Mailbox, Outbox, Watching},
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// How fresh an answer must be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// The answer includes every write that was acknowledged before the read began.
+    Linearizable,
+    /// The answer comes from the locally applied state, once that state has reached this revision.
+    AtLeast(Revision),
+}
+
+/// This member's service for one caller. [`Callers`] creates it. Cheap to clone.
+#[derive(Clone)]
+pub struct Service {
+    shared: Arc<Shared>,
+    principal: Principal,
+    /// Requests count against the caller's rate.
+    counts: bool,
+}
+
+struct Shared {
+    member: Member,
+    quotas: Bounds,
+    audit: Audit,
+    #[cfg(not(madsim))]
+    identities: Identities,
+}
+
+impl Service {
+    // Writes. Their steps are in `crate::calls::write_path`.
+
+    /// Proposes a write, and waits for its reply. A write with an `id` is applied only once,
+    /// however often the client sends it.
+    ///
+    /// # Errors
+    /// The state machine's refusal, or the reason why the write got no reply.
+    pub fn write<W: Write>(&self, write: W, id: Option<RequestId>) -> impl Future<Output = Result<W::Reply>> {
+        self.write_once(write, id, None)
+    }
+
+    /// Writes like [`Service::write`]. If the write has no `id`, this method also sets the
+    /// `underway` flag as soon as the write might get applied. The transport uses that flag to keep
+    /// the client from sending the write twice.
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub fn write_once<W: Write>(
+        &self,
+        write: W,
+        id: Option<RequestId>,
+        underway: Option<Underway>,
+    ) -> impl Future<Output = Result<W::Reply>> {
+        let reply = self.submit(Request { id, ..write.command().into() }, underway.filter(|_| id.is_none()));
+        reply.map(|reply| W::reply(reply?).ok_or(ServiceError::UnexpectedReply))
+    }
+
+    /// Opens a session under a random id. `underway` is as in [`Service::write_once`].
+    ///
+    /// # Errors
+    /// As [`Service::write`].
+    pub async fn open_session(&self, ttl_ms: u64, owner: String, underway: Option<Underway>) -> Result<SessionId> {
+        let id = random_session_id();
+        self.submit(Command::OpenSession(OpenSession::new(id, ttl_ms, owner)).into(), underway).await.map(|_| id)
+    }
+
+    /// Renews sessions. Returns each session's TTL in milliseconds, or `None` for a session that
+    /// isn't alive.
+    ///
+    /// # Errors
+    /// As [`Service::write`]. A session that is attached to a connection can't be renewed through
+    /// this call. Otherwise anyone who knows the session's id could keep its locks alive.
+    pub fn renew(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+        match authorization::find_attached(self.member(), &ids) {
+            Some(id) => Box::pin(std::future::ready(Err(Refusal::AttachedElsewhere(id).into()))),
+            None => self.renew_any_kind(ids),
+        }
+    }
+
+    pub(crate) fn renew_any_kind(&self, ids: Vec<SessionId>) -> BoxFuture<'_, Result<Renewed>> {
+        let (member, mut attempts) = (self.member(), 0);
+        Box::pin(async move {
+            self.taking_part().await?;
+            loop {
+                let rules = member.replica.rules();
+                if rules.enforced {
+                    self.audited(authorization::allow_renewal(member, &self.principal, &ids).await)?;
+                }
+                let renewed = member.proposer.renew(ids.clone(), rules.rules).await?.map_err(ServiceError::from);
+                if !self.should_retry(&renewed, &mut attempts).await? {
+                    return renewed;
+                }
+            }
+        })
+    }
+
+    // The steps of a read: count → catch up → authorize → answer → authorize again.
+
+    /// Answers a query, with the header of the state that answered.
+    ///
+    /// # Errors
+    /// As [`Service::fresh`] and [`Service::look`].
+    pub async fn read<Q: Query + Guarded + Sync>(&self, query: &Q, fresh: Freshness) -> Result<(Q::Answer, Header)> {
+        self.fresh(fresh).await?;
+        self.allow(query).await?;
+        self.look(query)
+    }
+
+    /// Counts a read, and waits until the locally applied state is fresh enough.
+    ///
+    /// # Errors
+    /// [`ServiceError::Read`], [`ServiceError::Apart`], [`ServiceError::Bounded`].
+    pub fn fresh(&self, freshness: Freshness) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            self.count().await?;
+            #[cfg(not(madsim))]
+            self.member().history.reads.add_one();
+            if let Freshness::AtLeast(revision) = freshness {
+                return Ok(self.member().reader.at_least(revision).await?);
+            }
+            let span = self.principal.trace().and_then(|trace| trace.span(Instant::now()));
+            let confirmed = self.member().reader.linearizable().await;
+            span.into_iter().for_each(TraceSpan::record_read);
+            confirmed.map_err(|error| self.member().headers.explain(error))
+        })
+    }
+
+    /// Answers a query from the locally applied state.
+    ///
+    /// # Errors
+    /// The query's refusal, [`ServiceError::Forbidden`].
+    pub fn look<Q: Query + Guarded>(&self, query: &Q) -> Result<(Q::Answer, Header)> {
+        self.check_locally(query)?;
+        let answer = self.member().headers.read(query)?;
+        // Check again, against rules that are as new as the answer.
+        self.check_locally(query).map(|()| answer)
+    }
+
+    /// Reads a range like [`Service::read`]. A range with many keys is read on a blocking thread.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub async fn read_range(&self, range: Range, freshness: Freshness) -> Result<(RangeAnswer, Header)> {
+        if !self.prepare_large(&range, freshness).await? {
+            return self.look(&range);
+        }
+        let service = self.clone();
+        self.member().reader.long().run(move || service.look(&range)).await?
+    }
+
+    /// Reads like [`Service::read`], but waits until the answer fits into the memory budget for
+    /// large answers.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub fn read_in_turn<Q: Large>(&self, query: Q, freshness: Freshness) -> BoxFuture<'_, Result<Counted<Q::Answer>>> {
+        Box::pin(async move {
+            let is_long = self.prepare_large(&query, freshness).await?;
+            large::read_in_turn(self.member(), self, &query, is_long, Self::look).await
+        })
+    }
+
+    /// Counts the read, catches up with the cluster, and checks the caller's permissions. Returns
+    /// whether the read should run on a blocking thread.
+    async fn prepare_large(&self, query: &impl Large, freshness: Freshness) -> Result<bool> {
+        self.fresh(freshness).await?;
+        let is_long = query.is_long(&self.member().replica)?;
+        self.allow(query).await.map(|()| is_long)
+    }
+
+    /// Reads a session with its keys. The caller must be allowed to read all of those keys.
+    ///
+    /// # Errors
+    /// As [`Service::read`].
+    pub async fn session(&self, id: SessionId, freshness: Freshness) -> Result<(SessionView, Header)> {
+        self.fresh(freshness).await?;
+        Ok(self.audited(
+            self.member().confirm(|| authorization::read_session(self.member(), &self.principal, id)).await,
+        )??)
+    }
+
+    /// Returns the whole state, for a backup.
+    ///
+    /// # Errors
+    /// As [`Service::fresh`] and [`Service::administer`].
+    pub async fn whole_state(&self) -> Result<(State, Header)> {
+        let fresh = self.fresh(Freshness::Linearizable);
+        #[cfg(madsim)]
+        let fresh = if ringfence_probes::plant!(BackupOfTheStale) { async { Ok(()) }.boxed() } else { fresh };
+        fresh.await?;
+        self.state_for_admin().await
+    }
+
+    /// Returns the locally applied state, which may lack acknowledged writes. A member that doesn't
+    /// take part in the cluster refuses, so that a member with an empty disk never produces an
+    /// empty backup.
+    ///
+    /// # Errors
+    /// As [`Service::whole_state`].
+    pub async fn applied_state(&self) -> Result<(State, Header)> {
+        self.fresh(Freshness::AtLeast(0)).await?;
+        self.state_for_admin().await
+    }
+
+    async fn state_for_admin(&self) -> Result<(State, Header)> {
+        self.administer().await?;
+        let (_, state) = self.member().replica.state();
+        let header = self.header_at(state.read(&Stats)?.revision);
+        Ok((state, header))
+    }
+
+    // Watches. Protocols open them through `crate::streams`.
+
+    /// Creates the outbox for one stream of watches, on this member's budget.
+    pub fn outbox(&self) -> Outbox {
+        Outbox::on(&self.member().hub.budget)
+    }
+
+    /// Starts a watch. The watch ends if the access rules later forbid the caller to read its keys.
+    pub(crate) async fn watch(&self, filter: Filter, begin: Begin, mailbox: &Mailbox, number: u64) -> Result<Watching> {
+        let (member, need) = (self.member(), Need::Read(filter.span.clone()));
+        member.headers.taking_part().await?;
+        self.allow(&need).await?;
+        let place = self.shared.quotas.watch(&self.principal)?.map(Box::new);
+        let mut right = Lasting::new(member, &self.principal, need);
+        Ok(Watching::begin(&member.hub, filter, begin, mailbox, number).while_allowed(move || {
+            let _held_until_the_watch_ends = &place;
+            right.check().is_ok()
+        }))
+    }
+
+    /// Reconstructs the changes that were made at the newest compacted revision, so that a watch
+    /// that has missed only that revision can continue. Puts come first, without their keys'
+    /// previous versions. Deletions are included only if this member still had that revision when
+    /// the compaction was applied.
+    ///
+    /// Returns `None` if a later revision has been compacted since, or the changes don't fit into
+    /// one answer.
+    pub async fn remains(&self, compacted: Revision, wanted: &Filter) -> Option<Vec<KeyVersion>> {
+        let deletions = self.member().hub.deletions(compacted);
+        let filter = query::Filter { mod_revision: (compacted, compacted), ..query::Filter::default() };
+        let range = Range { revision: compacted, filter, ..Range::new(Select::Span(wanted.span.clone())) };
+        let (found, _) = self.read_range(range, Freshness::AtLeast(0)).await.ok().filter(|(found, _)| !found.more)?;
+        let puts = found.keys.into_iter().filter(|_| !wanted.no_put);
+        let deleted = deletions.iter().flat_map(|change| &change.events).filter(|event| wanted.passes(event));
+        Some(puts.chain(deleted.map(ringfence_core::Event::version)).collect())
+    }
+
+    // Permissions.
+
+    /// Checks that the caller may administer the cluster.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`], or a read error.
+    pub async fn administer(&self) -> Result<()> {
+        self.allow(&Need::Admin).await
+    }
+
+    /// Checks that the caller has a permission. Before refusing, catches up with the cluster and
+    /// checks again.
+    async fn allow(&self, request: &(dyn Guarded + Sync)) -> Result<()> {
+        self.audited(self.member().confirm(|| authorization::check(self.member(), &self.principal, request)).await)
+    }
+
+    /// Checks a permission against the locally applied state.
+    pub(crate) fn check_locally(&self, request: &dyn Guarded) -> Result<()> {
+        self.audited(authorization::check(self.member(), &self.principal, request))
+    }
+
+    pub(crate) fn audited<T>(&self, checked: Result<T>) -> Result<T> {
+        checked.inspect_err(|error| self.audit().record_refusal(&self.principal, error))
+    }
+
+    // Accessors for the caller and the member.
+
+    /// Returns the service that is attached to a request, or else `self`. The server attaches one
+    /// to each request that has credentials or a trace.
+    #[must_use]
+    pub fn for_request(&self, attached: Option<&Self>) -> Self {
+        attached.unwrap_or(self).clone()
+    }
+
+    /// Returns a service for the same caller, with this trace attached.
+    #[must_use]
+    pub fn in_trace(&self, trace: Trace) -> Self {
+        self.for_principal(self.principal.clone().in_trace(Some(trace)))
+    }
+
+    /// The service for a simulated user, who has no credentials.
+    #[cfg(madsim)]
+    pub fn as_user(&self, name: &str) -> Self {
+        self.for_principal(Principal::named(name))
+    }
+
+    pub(crate) fn for_principal(&self, principal: Principal) -> Self {
+        Self { shared: self.shared.clone(), principal, counts: true }
+    }
+
+    /// Returns a service whose requests don't count against the caller's rate. It is for a protocol
+    /// that calls [`Service::count_request`] itself, because it combines its clients' requests.
+    #[must_use]
+    pub fn uncounted(&self) -> Self {
+        Self { counts: false, ..self.clone() }
+    }
+
+    /// Counts one request against the caller's rate.
+    ///
+    /// # Errors
+    /// [`ServiceError::Bounded`].
+    pub fn count_request(&self) -> Result<()> {
+        if self.counts { self.quotas().request(&self.principal) } else { Ok(()) }
+    }
+
+    /// The caller.
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Starts the span of a request, from its `traceparent` header and its arrival time.
+    pub fn span(&self, header: Option<&str>, arrived: Instant) -> Option<TraceSpan> {
+        trace::request_span(header, arrived, self.audit().0.is_some())
+    }
+
+    /// Returns the header for an answer that was read at this revision.
+    pub fn header_at(&self, revision: Revision) -> Header {
+        self.member().headers.at(revision)
+    }
+
+    /// Returns a header with the locally applied revision, or with `at_least` if that is higher.
+    pub fn header(&self, at_least: Revision) -> Header {
+        self.header_at(self.member().replica.revision().max(at_least))
+    }
+
+    /// Waits briefly until this member takes part in the cluster.
+    ///
+    /// # Errors
+    /// [`ServiceError::Apart`], with the reason.
+    pub async fn taking_part(&self) -> Result<()> {
+        self.member().headers.taking_part().await
+    }
+
+    /// Resolves when this member stops or has lost its quorum. Streams of changes must end then.
+    pub fn leaving(&self) -> BoxFuture<'static, Leaving> {
+        let shared = self.shared.clone();
+        Box::pin(async move { shared.member.leaving().await })
+    }
+
+    /// Whether this member was told to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.member().stopping.is_stopping()
+    }
+
+    /// Resolves when this member stops. Use it for streams that can continue without a quorum.
+    pub fn stopping(&self) -> BoxFuture<'static, ()> {
+        let stopping = self.member().stopping.clone();
+        Box::pin(async move { stopping.wait().await })
+    }
+
+    pub(crate) fn member(&self) -> &Member {
+        &self.shared.member
+    }
+
+    pub(crate) fn quotas(&self) -> &Bounds {
+        &self.shared.quotas
+    }
+
+    pub(crate) fn audit(&self) -> &Audit {
+        &self.shared.audit
+    }
+
+    #[cfg(not(madsim))]
+    pub(crate) fn identities(&self) -> &Identities {
+        &self.shared.identities
+    }
+}
+
+/// Creates the [`Service`] for each caller. The server keeps this factory and gives protocols only
+/// the resulting services, so a protocol can't act as another user.
+#[derive(Clone)]
+pub struct Callers(Service);
+
+impl Callers {
+    /// Builds the service from all its parts. Must be called inside a tokio runtime.
+    pub fn new(
+        member: Member,
+        quotas: Bounds,
+        trail: Option<Trail>,
+        #[cfg(not(madsim))] identities: Identities,
+    ) -> Self {
+        quotas.follow(&member);
+        let shared = Shared {
+            member,
+            quotas,
+            audit: Audit(trail),
+            #[cfg(not(madsim))]
+            identities,
+        };
+        Self(Service { shared: Arc::new(shared), principal: Principal::default(), counts: true })
+    }
+
+    /// The service for callers without credentials.
+    pub fn anonymous(&self) -> &Service {
+        &self.0
+    }
+
+    /// Returns the service for a caller, identified by a token or by the name in a verified
+    /// certificate.
+    #[cfg(not(madsim))]
+    pub fn identify(&self, token: Option<&str>, certificate: Option<&str>, trace: Option<Trace>) -> Service {
+        self.0.for_principal(self.0.identities().identify(token, certificate).in_trace(trace))
+    }
+
+    /// Closes the audit trail, and waits briefly until its queued events are written. Events that
+    /// are recorded afterwards are lost.
+    pub async fn close(&self) {
+        self.0.audit().close().await;
+    }
+}

@@ -1,0 +1,166 @@
+//! The cluster's members: their statuses, and membership changes.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, future::BoxFuture, stream::FuturesOrdered};
+use ringfence_consensus::{Admin, AdminDone, AdminError, Leadership, Member, Membership};
+use ringfence_proto::v1;
+use tokio::time::{Instant, timeout};
+
+use super::{
+    readiness::NotReady,
+    status::{Account, id_of, member},
+};
+use crate::{
+    calls::service::{Freshness, Service},
+    errors::ServiceError,
+    limits::{ADMIN_TIMEOUT, STATUS_TIMEOUT},
+};
+
+/// How long to keep retrying a membership change. Only attempts that certainly had no effect are
+/// retried. An election takes a second or two, and a new leader accepts no change until its first
+/// entry is committed.
+const ADMIN_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The pause between two attempts, unless the leader changes sooner.
+const ADMIN_PAUSE: Duration = Duration::from_millis(50);
+
+/// Proof that a caller may administer the cluster. [`Members::right`] returns it.
+pub struct AdminRight(Service);
+
+/// This member's view of the cluster's members. Clones share their state.
+#[derive(Clone)]
+pub struct Members {
+    node: Arc<dyn Membership>,
+    account: Account,
+}
+
+impl Members {
+    pub fn new(account: Account) -> Self {
+        Self { node: account.node.clone(), account }
+    }
+
+    /// The cluster's members, as far as this member knows.
+    pub fn all(&self) -> Vec<Member> {
+        self.node.members()
+    }
+
+    /// The leader, as far as this member knows.
+    pub fn leadership(&self) -> Leadership {
+        self.node.leadership()
+    }
+
+    /// Waits until the leadership differs from `seen`. Cancel safe.
+    pub async fn leadership_changed(&self, seen: &Leadership) -> Leadership {
+        self.node.leadership_changed(seen).await
+    }
+
+    /// Whether this member has no leader, and an election won't soon give it one. If so, a protocol
+    /// should refuse those clients that would rather try another member than wait.
+    pub fn is_leaderless(&self) -> bool {
+        let seen = self.node.leadership();
+        if seen.leader.is_some() {
+            return false;
+        }
+        let status = self.node.status();
+        seen.cut_off || status.disk_full || status.disk_stalled || !self.account.readiness.is_caught_up()
+    }
+
+    /// Checks that this member is [ready](crate::cluster::readiness).
+    ///
+    /// # Errors
+    /// The reason why it isn't ready.
+    pub fn check_ready(&self) -> Result<(), NotReady> {
+        self.account.readiness.check()
+    }
+
+    /// This member's status.
+    pub fn own_status(&self) -> v1::MemberStatus {
+        self.account.status()
+    }
+
+    /// Returns the other members' statuses, sorted by id. For a member that doesn't answer, the
+    /// status holds the error.
+    pub fn other_statuses(&self) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
+        self.ask_others(self.node.members())
+    }
+
+    /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of
+    /// members, so it asks the founding members in its settings instead.
+    pub async fn statuses(&self) -> Vec<v1::MemberStatus> {
+        let members = self.node.members();
+        let mut statuses = self.ask_others(if members.is_empty() { self.node.founders() } else { members }).await;
+        statuses.push(self.own_status());
+        statuses.sort_by_key(id_of);
+        statuses
+    }
+
+    fn ask_others(&self, members: Vec<Member>) -> BoxFuture<'_, Vec<v1::MemberStatus>> {
+        let own = self.node.status().id;
+        let others = members.into_iter().filter(move |member| member.id != own);
+        let answers: FuturesOrdered<_> = others.map(|other| self.ask(other)).collect();
+        Box::pin(answers.collect())
+    }
+
+    async fn ask(&self, other: Member) -> v1::MemberStatus {
+        let answer = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
+        let error = match answer {
+            Ok(status) => {
+                return v1::MemberStatus { member: Some(member(other)), ..status };
+            }
+            Err(error) => error.to_string(),
+        };
+        v1::MemberStatus { member: Some(member(other)), error, ..v1::MemberStatus::default() }
+    }
+
+    /// Checks that the service's caller may change the membership.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`], or the error that prevented the check.
+    pub async fn right(&self, service: &Service) -> Result<AdminRight, ServiceError> {
+        // A member that has just started may not know the rules yet.
+        if !self.account.readiness.is_caught_up() {
+            service.fresh(Freshness::Linearizable).await?;
+        }
+        service.administer().await.map(|()| AdminRight(service.clone()))
+    }
+
+    /// Runs an admin request on the leader, forwarding it if necessary. Retries for a few seconds
+    /// if the leader has changed or another change is under way.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub fn admin(&self, right: AdminRight, admin: Admin) -> BoxFuture<'_, Result<AdminDone, AdminError>> {
+        Box::pin(async move {
+            let done = self.administer(&admin).await;
+            right.0.audit().record_admin(right.0.principal(), &admin, &done);
+            done
+        })
+    }
+
+    async fn administer(&self, admin: &Admin) -> Result<AdminDone, AdminError> {
+        let give_up = Instant::now() + ADMIN_PATIENCE;
+        let mut hint = None;
+        loop {
+            let seen = self.node.leadership();
+            let done = if seen.is_me {
+                self.node.admin(admin.clone()).await
+            } else if let Some(leader) = hint.take().or(seen.leader) {
+                self.node.forward_admin(leader, admin.clone(), ADMIN_TIMEOUT).await
+            } else {
+                Err(AdminError::NotLeader { leader: None })
+            };
+            let error = match done {
+                Err(error @ (AdminError::NotLeader { .. } | AdminError::Busy)) => error,
+                done => return done,
+            };
+            if Instant::now() >= give_up {
+                return Err(error);
+            }
+            if let AdminError::NotLeader { leader } = error {
+                hint = leader.filter(|id| *id != self.node.status().id);
+            }
+            let _ = timeout(ADMIN_PAUSE, self.node.leadership_changed(&seen)).await;
+        }
+    }
+}

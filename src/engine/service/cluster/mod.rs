@@ -1,0 +1,12 @@
+//! The cluster's members, their statuses, and this member's readiness.
+
+pub mod alarms;
+#[cfg(test)]
+mod level_tests;
+pub mod levels;
+pub mod members;
+#[cfg(not(madsim))]
+pub(crate) mod reachability;
+pub mod readiness;
+pub mod rescue;
+pub mod status;

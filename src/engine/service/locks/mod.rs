@@ -1,0 +1,168 @@
+//! Claims a name or a set of names, and waits for the grant. Locks and elections work alike.
+//!
+//! | file | job |
+//! |---|---|
+//! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
+//! | `order` | decides when claims must go to the back of their queues |
+//! | `successor` | tells an election's leader that a candidate with a higher priority is next |
+//!
+//! **No claim overtakes another.** A claim's token is the revision at which it was made, so an
+//! overtaken waiter would later own the lock with a lower token than the previous owner's. Lock
+//! sets and priorities therefore never move a claim forward. Instead, a call moves its own claims
+//! to the back of the queue, where they get new tokens.
+
+#[cfg(test)]
+mod claim_tests;
+#[cfg(madsim)]
+pub(crate) mod mistakes;
+mod order;
+mod successor;
+#[cfg(test)]
+mod tests;
+mod wait;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use ringfence_core::{
+    Claim, ClaimView, Command, OpenSession, Request, Span,
+    access::SessionOwner,
+    calls::ATTEMPT_OPENING,
+    levels::LEVEL_CALLS,
+    query::{CallsOf, ClaimByKey, Session},
+};
+
+pub use self::wait::Until;
+pub(crate) use self::{
+    successor::successor,
+    wait::{Start, wait},
+};
+use crate::{
+    access::authorization::{self, Need},
+    calls::service::Service,
+    errors::ServiceError,
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// Dropping the future of one of these calls withdraws its claims.
+impl Service {
+    /// Claims a name, and waits up to `patience` until the claim is an owner.
+    ///
+    /// # Errors
+    /// The claim's refusal, [`ServiceError::WaitTimeout`], [`ServiceError::ClaimLost`]. If this
+    /// member is leaving, the claim may stay in the queue.
+    pub fn claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        Box::pin(async move { only(self.enqueue(None, vec![claim], Until::Granted(patience)).await?) })
+    }
+
+    /// Opens the claim's session and makes the claim, in one log entry.
+    ///
+    /// # Errors
+    /// As [`Service::open_session`] and [`Service::claim`]. The session may be open after an error.
+    pub fn claim_with_ttl(
+        &self,
+        claim: Claim,
+        ttl_ms: u64,
+        owner: String,
+        until: Until,
+    ) -> BoxFuture<'_, Result<ClaimView>> {
+        let session = OpenSession::new(claim.session, ttl_ms, owner);
+        Box::pin(async move { only(self.enqueue(Some(session), vec![claim], until).await?) })
+    }
+
+    /// Makes several claims in one log entry, all or none, and returns them in the same order. With
+    /// `session`, the entry opens that session first.
+    ///
+    /// The claims must have the same session, suffix, value and attempt number, and that number
+    /// must not be a random one.
+    ///
+    /// # Errors
+    /// As [`Service::claim_with_ttl`]. A set that breaks its limits is refused as invalid.
+    pub fn claim_all(
+        &self,
+        session: Option<OpenSession>,
+        claims: Vec<Claim>,
+        until: Until,
+    ) -> BoxFuture<'_, Result<Vec<ClaimView>>> {
+        Box::pin(async move {
+            order::check_set(&claims)?;
+            self.enqueue(session, claims, until).await
+        })
+    }
+
+    /// Waits like [`Service::claim`] for a claim that [`Service::claim_with_ttl`] has queued. It
+    /// needs no log entry if this member has applied the claim. The claim then doesn't list this
+    /// call, so use it only for requests that can't be resent.
+    ///
+    /// # Errors
+    /// As [`Service::claim`].
+    pub fn resume_claim(&self, claim: Claim, patience: Option<Duration>) -> BoxFuture<'_, Result<ClaimView>> {
+        let Some(found) = self.find_claim(&claim) else { return self.claim(claim, patience) };
+        Box::pin(async move {
+            self.count().await?;
+            only(wait(self, vec![claim], Start::Queued(vec![found]), Until::Granted(patience)).await?)
+        })
+    }
+
+    async fn enqueue(
+        &self,
+        session: Option<OpenSession>,
+        mut claims: Vec<Claim>,
+        until: Until,
+    ) -> Result<Vec<ClaimView>> {
+        let mut requests = Vec::with_capacity(claims.len() + 1);
+        if let Some(session) = session {
+            requests.push(self.accept(Command::OpenSession(session).into()).await?);
+        }
+        // Count a set as one request. Otherwise a large set could never pass a low rate limit.
+        self.count().await?;
+        for claim in &claims {
+            self.member().check(&Command::Claim(claim.clone()).into()).await?;
+        }
+        self.identify(&mut claims, until).await?;
+        requests.extend(claims.iter().map(|claim| Request::from(Command::Claim(claim.clone()))));
+        wait(self, claims, Start::Unsent(requests), until).await
+    }
+
+    /// Gives the claims a new call id, if the cluster's level allows it.
+    async fn identify(&self, claims: &mut [Claim], until: Until) -> Result<()> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(LastCallTakesClaim => return Ok(()));
+        let member = self.member();
+        if member.replica.level() < LEVEL_CALLS {
+            // A call without an id can't withdraw, so make sure that this member isn't just behind.
+            member.proposer.opened().await?;
+            member.reader.linearizable().await?;
+        }
+        if member.replica.level() >= LEVEL_CALLS {
+            let id = rand::random_range(1..=u64::MAX);
+            for claim in claims {
+                claim.call = id;
+                if until == Until::Queued {
+                    claim.attempt = ATTEMPT_OPENING;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks in the locally applied state for a claim that was made in the entry that opened its
+    /// session. The session must be the caller's own, because waiting for the claim can end in
+    /// withdrawing it.
+    fn find_claim(&self, claim: &Claim) -> Option<ClaimView> {
+        let (member, principal) = (self.member(), self.principal());
+        authorization::check(member, principal, &Need::Lock(Span::Key(claim.name.clone()))).ok()?;
+        let (_, state) = member.replica.state();
+        let is_own = *state.read(&SessionOwner(claim.session)).ok()?.principal == *principal.name();
+        let key = state.read(&Session(claim.session)).ok()?.keys.pop()?;
+        let found = state.read(&ClaimByKey { key }).ok()??;
+        let is_same = (&found.name, &found.suffix, found.mode) == (&claim.name, &claim.suffix, claim.mode);
+        let is_untouched = matches!(state.read(&CallsOf(found.key.clone())).ok()?[..], [call] if call.is_opening());
+        (is_same && is_untouched && (is_own || !member.replica.rules().enforced)).then_some(found)
+    }
+}
+
+fn only(mut views: Vec<ClaimView>) -> Result<ClaimView> {
+    views.pop().ok_or(ServiceError::UnexpectedReply)
+}

@@ -1,0 +1,317 @@
+//! Follows a claim, or a set of claims, until it is granted. A wait can end in four ways:
+//!
+//! - The claims are granted.
+//! - A claim is refused or released by force, or the session ends. Any remaining claims are
+//!   withdrawn.
+//! - The wait times out, the caller disconnects, or the caller loses its permission. The claims are
+//!   withdrawn.
+//! - This member is leaving, or can't write. The claims stay queued, so the client can go on
+//!   waiting through another member without losing its position.
+
+use std::{
+    fmt::Display,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::future::select_all;
+use ringfence_core::{
+    Claim, ClaimView, Refusal, Reply, Request, Span, Token,
+    query::{CallsOf, ClaimByKey, Queue},
+};
+use tokio::{sync::oneshot, time::timeout};
+
+#[cfg(madsim)]
+use super::mistakes::{is_set, split};
+use super::order;
+use crate::{
+    access::authorization::{Lasting, Need},
+    calls::{service::Service, write_path::Scope},
+    errors::ServiceError,
+    member::{Leaving, Member},
+    proposer::{
+        Interest, Replies, WriteError,
+        withdrawals::{self, Claiming, Withdrawal, call_of, has_claimed},
+    },
+    watch::Signal,
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// How long a failed wait delays its error in order to withdraw its claim first. The claim is
+/// therefore usually gone when the caller sees the error. A withdrawal that takes longer continues
+/// in the background.
+const WITHDRAWAL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Maximum number of preceding claims whose tokens a trace records.
+const IN_FRONT_MAX: usize = 16;
+
+/// The point at which a claiming call returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Until {
+    /// The call returns when the claim is in the queue, as an owner or a waiter.
+    Queued,
+    /// The call returns when the claim is an owner, or fails after this timeout.
+    Granted(Option<Duration>),
+}
+
+/// The state of the claims when their wait begins.
+pub(crate) enum Start {
+    /// These requests will make the claims.
+    Unsent(Vec<Request>),
+    Queued(Vec<ClaimView>),
+}
+
+/// Waits for claims that share their session, suffix and attempt. Dropping the future withdraws
+/// them.
+pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, until: Until) -> Result<Vec<ClaimView>> {
+    let span = service.principal().trace().and_then(|trace| trace.span(Instant::now()));
+    let in_front = span.as_ref().map(|_| Vec::new());
+    let mut wait = Wait { service, claims, is_queued: false, has_requeued: false, claiming: None, in_front };
+    let ended = match until {
+        Until::Queued => wait.queued(start).await,
+        Until::Granted(None) => wait.granted(start).await,
+        Until::Granted(Some(time)) => tokio::select! {
+            biased;
+            ended = wait.granted(start) => ended,
+            () = tokio::time::sleep(time) => Err(ServiceError::WaitTimeout),
+        },
+    };
+    // Record no span if the claim is only queued. The later call that waits for the grant records
+    // it.
+    let span = span.filter(|_| !ended.as_ref().is_ok_and(|views| !all_own(views)));
+    if let Some((span, claim)) = span.zip(wait.claims.first()) {
+        let token = ended.as_ref().ok().and_then(|views| views.first()).map(|view| view.token);
+        let error = ended.as_ref().err().map(|error| error as &dyn Display);
+        span.record_claim(&claim.name, token, wait.in_front.as_deref().unwrap_or_default(), error);
+    }
+    match &ended {
+        Err(error) if wait.must_withdraw(error) => {
+            let (done, withdrawn) = oneshot::channel();
+            wait.withdraw(Some(done));
+            let _ = timeout(WITHDRAWAL_PATIENCE, withdrawn).await;
+        }
+        Ok(views) if all_own(views) => {
+            let waited_ms = views.iter().map(|view| view.granted_wall_ms.saturating_sub(view.claimed_wall_ms)).max();
+            ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms.unwrap_or_default()));
+        }
+        _ => {}
+    }
+    wait.claims.clear();
+    ended
+}
+
+/// A wait that withdraws its claims when it is dropped.
+struct Wait<'a> {
+    service: &'a Service,
+    /// The claims to withdraw if the wait is dropped. Empty once there is nothing left to withdraw.
+    claims: Vec<Claim>,
+    /// At least one of the claims has entered its queue. Only then may the wait withdraw its
+    /// claims. A withdrawal skips the permission checks, so a caller whose claims were all refused
+    /// must not be able to cause a withdrawal.
+    is_queued: bool,
+    has_requeued: bool,
+    /// The proposal, while its outcome isn't known.
+    claiming: Option<Claiming>,
+    /// The tokens that were ahead in the queue when the wait began. Only a traced wait collects
+    /// them.
+    in_front: Option<Vec<Token>>,
+}
+
+impl Wait<'_> {
+    /// Returns the claims once they stand in their queues with consecutive tokens.
+    async fn queued(&mut self, start: Start) -> Result<Vec<ClaimView>> {
+        let views = match start {
+            Start::Unsent(requests) => {
+                let replies = self.propose(requests).await?;
+                self.views(replies)?
+            }
+            Start::Queued(views) => {
+                self.is_queued = true;
+                views
+            }
+        };
+        if order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
+    }
+
+    async fn granted(&mut self, start: Start) -> Result<Vec<ClaimView>> {
+        let views = self.queued(start).await?;
+        if all_own(&views) {
+            return Ok(views);
+        }
+        #[cfg(madsim)]
+        ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WaitBegun);
+        let service = self.service;
+        tokio::select! {
+            biased;
+            ended = self.follow(views) => ended,
+            why = service.member().leaving() => Err(why.into()),
+        }
+    }
+
+    /// Rereads the claims after each change, until one state shows all of them as owners.
+    async fn follow(&mut self, mut views: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
+        let service = self.service;
+        let (member, priority) = (service.member(), order::priority(&self.claims));
+        // Listen before the first read, so that no grant is missed.
+        let listen = |view: &ClaimView| match priority {
+            Some(_) => member.hub.queue_order(view.name.clone()),
+            None => member.hub.claim(view.key.clone()),
+        };
+        let mut signals: Vec<Signal> = views.iter().map(listen).collect();
+        let right =
+            |view: &ClaimView| Lasting::new(member, service.principal(), Need::Lock(Span::Key(view.name.clone())));
+        let mut rights: Vec<Lasting> = views.iter().map(right).collect();
+        member.replica.wait_revision(newest_token(&views)).await;
+        if let Some(tokens) = &mut self.in_front {
+            *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
+        }
+        loop {
+            let found = find_place(member, &self.claims, &views, priority);
+            rights.iter_mut().try_for_each(Lasting::check)?;
+            match found? {
+                Place::Granted(views) => return Ok(views),
+                Place::Waiting => any_raised(&mut signals).await,
+                Place::OutrankedIn(time) if !time.is_zero() => signals[0].raised_within(time).await,
+                Place::OutrankedIn(_) => {
+                    views = self.requeue(views).await?;
+                    member.replica.wait_revision(newest_token(&views)).await;
+                }
+            }
+        }
+    }
+
+    /// Moves the claims to the back of their queues. The state leaves them in place if another call
+    /// may have reported their tokens.
+    async fn requeue(&mut self, _before: Vec<ClaimView>) -> Result<Vec<ClaimView>> {
+        self.has_requeued = true;
+        let level = self.service.member().replica.level();
+        let requests = order::requeue(&self.claims, level).ok_or(ServiceError::ClaimLost)?;
+        let replies = match self.propose(requests).await {
+            #[cfg(madsim)]
+            Err(e) if e.may_be_done() && ringfence_probes::plant!(GrantAfterUnknownRequeue) => return Ok(_before),
+            // The claims' tokens are unknown now. The client's retry finds them.
+            Err(error) if error.may_be_done() => return Err(Leaving::CutOff.into()),
+            replies => replies?,
+        };
+        self.views(order::without_guard(replies)).map_err(|error| match error {
+            // Another call may have reported one of the claims, or an operator has released it.
+            ServiceError::Refused(Refusal::TokenStale { .. }) => ServiceError::ClaimLost,
+            error => error,
+        })
+    }
+
+    /// Proposes in a separate task, which outlives a cancelled caller: the withdrawal must wait
+    /// until the claims' outcome is known.
+    async fn propose(&mut self, mut requests: Vec<Request>) -> Result<Replies> {
+        let (service, call) = (self.service.clone(), Arc::new(()));
+        let claiming = tokio::spawn(Interest::current().while_alive(&call).scope(async move {
+            #[cfg(madsim)]
+            ringfence_probes::plant!(SetInTwoEntries if is_set(&requests) => return split(&service, requests).await);
+            service.execute(&mut requests, Scope::All, &mut 0).await
+        }));
+        let outcome = self.claiming.insert(claiming).await;
+        self.claiming = None;
+        // The task is cancelled only when the runtime shuts down.
+        let outcome = outcome.map_err(|_| Leaving::Stopping)?;
+        self.is_queued |= has_claimed(&outcome, self.claims.len());
+        outcome
+    }
+
+    /// Returns the claims from an entry's replies, or the first refusal among the replies.
+    fn views(&self, replies: Replies) -> Result<Vec<ClaimView>> {
+        let mut views = Vec::with_capacity(self.claims.len());
+        for reply in replies {
+            if let Reply::Claimed(view) = reply? {
+                views.push(view);
+            }
+        }
+        if views.len() == self.claims.len() { Ok(views) } else { Err(ServiceError::UnexpectedReply) }
+    }
+
+    /// Whether to withdraw the claims after this error. True if the client won't retry and some
+    /// claims may still be queued.
+    fn must_withdraw(&self, error: &ServiceError) -> bool {
+        let is_final = match error {
+            ServiceError::Forbidden { .. } | ServiceError::WaitTimeout => return true,
+            ServiceError::Write(error) => matches!(error, WriteError::StateFull { .. }),
+            ServiceError::Read(_)
+            | ServiceError::Apart(_)
+            | ServiceError::Bounded { .. }
+            | ServiceError::Refused(Refusal::RulesChanged { .. }) => false,
+            _ => true,
+        };
+        is_final && (self.claims.len() > 1 || self.has_requeued)
+    }
+
+    fn withdraw(&mut self, done: Option<oneshot::Sender<()>>) {
+        let (claims, claiming, is_queued) = (std::mem::take(&mut self.claims), self.claiming.take(), self.is_queued);
+        let member = self.service.member();
+        if !claims.is_empty() && (is_queued || claiming.is_some()) && withdrawals::are_safe_at(member.replica.level()) {
+            member.withdrawals.push(Withdrawal { claims, is_queued, claiming, done });
+        }
+    }
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        // Keep the claims if the server is stopping: their clients continue to wait on another
+        // member.
+        if !self.service.member().stopping.is_stopping() {
+            self.withdraw(None);
+        }
+    }
+}
+
+/// The status of a wait's claims in the locally applied state.
+enum Place {
+    Granted(Vec<ClaimView>),
+    Waiting,
+    OutrankedIn(Duration),
+}
+
+fn find_place(member: &Member, claims: &[Claim], views: &[ClaimView], priority: Option<u16>) -> Result<Place> {
+    let (_, state) = member.replica.state();
+    let mut found = Vec::with_capacity(views.len());
+    for (claim, view) in claims.iter().zip(views) {
+        // The token changes if another call for the same claim requeues it.
+        let is_own = |now: &ClaimView| {
+            now.token == view.token
+                || priority.is_some()
+                    && state.read(&CallsOf(now.key.clone())).is_ok_and(|all| call_of(claim).is_among(&all))
+        };
+        let Some(now) = state.read(&ClaimByKey { key: view.key.clone() })?.filter(is_own) else {
+            #[cfg(madsim)]
+            ringfence_probes::hit(ringfence_probes::marks::CLAIM_LOST_WAITING);
+            return Err(ServiceError::ClaimLost);
+        };
+        found.push(now);
+    }
+    if all_own(&found) {
+        return Ok(Place::Granted(found));
+    }
+    let Some((claim, priority)) = found.first().zip(priority) else { return Ok(Place::Waiting) };
+    Ok(order::outranked_in(&state, &member.hub.probation, claim, priority)?.map_or(Place::Waiting, Place::OutrankedIn))
+}
+
+async fn any_raised(signals: &mut [Signal]) {
+    match signals {
+        [signal] => signal.raised().await,
+        _ => select_all(signals.iter_mut().map(|signal| Box::pin(signal.raised()))).await.0,
+    }
+}
+
+fn all_own(views: &[ClaimView]) -> bool {
+    views.iter().all(|view| view.owner)
+}
+
+fn newest_token(views: &[ClaimView]) -> Token {
+    views.iter().map(|view| view.token).max().unwrap_or_default()
+}
+
+/// Returns the tokens ahead of a claim in its queue, starting with the owner's.
+fn in_front_of(member: &Member, claimed: &ClaimView) -> Vec<Token> {
+    let queue = member.replica.read(&Queue { name: claimed.name.clone(), limit: IN_FRONT_MAX }).unwrap_or_default();
+    let all = queue.owners.into_iter().chain(queue.waiters).map(|claim| claim.token);
+    all.filter(|token| *token < claimed.token).take(IN_FRONT_MAX).collect()
+}

@@ -1,0 +1,266 @@
+//! The part of this member's state and [history](crate::observe::timeline) that one caller may see.
+//!
+//! An ordinary query is refused if it touches data that the caller may not see. A search through
+//! [`Visible`] leaves such data out instead. The search needs no leader. It runs on a blocking
+//! thread, against a clone of the state.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use ringfence_core::{
+    KeyVersion, SessionId, Span, State,
+    access::{Access, ActsFor, GrantsOf, Rights},
+    inspect::{ClaimRef, QueueRef, SessionRef},
+    query::{ClaimByKey, EndOf, Queue, QueueAnswer, Stats, StatsAnswer},
+};
+
+pub use super::keyset::KeySet;
+use super::timeline::{ElectionNames, History, Hold, HoldsSnapshot, Load, LockHistory, Roster};
+use crate::{
+    ServiceError,
+    access::authorization::{self, Need, Principal, everything},
+    calls::service::Service,
+};
+
+/// A caller's effective rights. Callers with equal rights see the same data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Permissions {
+    /// The caller may administer the cluster.
+    pub admin: bool,
+    /// The keys that the caller may read.
+    pub read: KeySet,
+    /// The keys that the caller may write.
+    pub write: KeySet,
+    /// The lock names that the caller may claim.
+    pub lock: KeySet,
+    /// The lock names whose owners and waiters the caller may see.
+    see: KeySet,
+    user: String,
+}
+
+impl Permissions {
+    fn of(principal: &Principal, state: &State) -> Self {
+        let (access, user) = (state.read(&Access).unwrap_or_default(), principal.name().to_owned());
+        let may_all = !access.enforced || principal.has_the_machine();
+        let own = access.users.iter().find(|known| known.name == user);
+        let roles = access.roles.iter().filter(|role| own.is_some_and(|own| own.roles.contains(&role.name)));
+        let keys = |has: fn(Rights) -> bool| {
+            let rules = roles.clone().flat_map(|role| &role.rules).filter(|rule| has(rule.rights));
+            if may_all { KeySet::of([&everything()]) } else { KeySet::of(rules.map(|rule| &rule.span)) }
+        };
+        let grants = state.read(&GrantsOf(&user)).unwrap_or_default();
+        Self {
+            admin: may_all || grants.allow(&everything(), Rights { admin: true, ..Rights::default() }),
+            read: keys(|rights| rights.read),
+            write: keys(|rights| rights.write),
+            lock: keys(|rights| rights.lock),
+            see: keys(|rights| rights.read || rights.lock),
+            user,
+        }
+    }
+}
+
+impl Service {
+    /// Returns the caller's rights by the locally applied rules.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`].
+    pub fn permissions(&self) -> Result<Permissions, ServiceError> {
+        authorization::check(self.member(), self.principal(), &Vec::new())?;
+        Ok(Permissions::of(self.principal(), &self.member().replica.state().1))
+    }
+
+    /// Counts a request against the caller's rate limit, and runs a search under the limits for
+    /// long reads.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`]; as [`Service::fresh`].
+    pub async fn browse<T: Send + 'static>(
+        &self,
+        search: impl FnOnce(&Visible) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        self.count().await?;
+        self.survey(search).await
+    }
+
+    /// Runs a search like [`Service::browse`], but doesn't count it against the caller's rate. Use
+    /// it for summaries that the protocol caches.
+    ///
+    /// # Errors
+    /// [`ServiceError::Unidentified`], [`ServiceError::Read`].
+    pub async fn survey<T: Send + 'static>(
+        &self,
+        search: impl FnOnce(&Visible) -> T + Send + 'static,
+    ) -> Result<T, ServiceError> {
+        let service = self.clone();
+        self.member().reader.long().run(move || Visible::to(&service).map(|visible| search(&visible))).await?
+    }
+
+    /// Returns the history of the cluster's members.
+    pub fn roster(&self) -> Roster {
+        self.member().history.roster.lock().clone()
+    }
+
+    /// Marks a name as an election, so that operators see it listed as one. Does nothing unless the
+    /// caller may campaign for that name.
+    pub fn note_election(&self, name: &Bytes) {
+        if authorization::check(self.member(), self.principal(), &Need::Lock(Span::Key(name.clone()))).is_ok() {
+            self.member().history.elections.mark(name);
+        }
+    }
+}
+
+/// One state and its history, filtered by one caller's rights.
+pub struct Visible {
+    state: State,
+    stats: StatsAnswer,
+    may: Permissions,
+    holds: HoldsSnapshot,
+    elections: ElectionNames,
+    history: Arc<History>,
+}
+
+/// A claim or key that is bound to a session, and that the caller may see.
+#[derive(Clone, Debug)]
+pub enum Bond {
+    /// A claim that owns this lock.
+    Holds(Bytes),
+    /// A claim that waits for this lock.
+    Waits(Bytes),
+    /// A plain key.
+    Key,
+}
+
+impl Visible {
+    fn to(service: &Service) -> Result<Self, ServiceError> {
+        let history = service.member().history.clone();
+        // Read the history before the state, so that the rules are at least as new as the history
+        // that they filter.
+        let (holds, elections) = (history.holds.snapshot(), history.elections.names());
+        let (_, state) = service.member().replica.state();
+        service.check_locally(&Vec::new())?;
+        let (may, stats) = (Permissions::of(service.principal(), &state), state.read(&Stats)?);
+        Ok(Self { state, stats, may, holds, elections, history })
+    }
+
+    /// The rights that filter this view.
+    pub fn permissions(&self) -> &Permissions {
+        &self.may
+    }
+
+    /// The state's revision.
+    pub fn revision(&self) -> u64 {
+        self.stats.revision
+    }
+
+    /// Visits the locks and elections, in the order of their names.
+    pub fn locks(&self) -> impl Iterator<Item = QueueRef<'_>> {
+        self.may.see.spans().flat_map(|names| self.state.queues_in(&names))
+    }
+
+    /// Reads up to `limit` owners and up to `limit` waiters of a lock.
+    ///
+    /// # Errors
+    /// [`ServiceError::Forbidden`], or a refusal if the name is invalid.
+    pub fn queue(&self, name: &Bytes, limit: usize) -> Result<QueueAnswer, ServiceError> {
+        if !self.may.see.contains(name) {
+            let what = Need::See(Span::Key(name.clone())).to_string();
+            return Err(ServiceError::Forbidden { principal: self.may.user.clone(), what });
+        }
+        Ok(self.state.read(&Queue { name: name.clone(), limit })?)
+    }
+
+    /// Whether clients use this name as an election.
+    pub fn is_election(&self, name: &[u8]) -> bool {
+        self.elections.contains(name)
+    }
+
+    /// Returns the description of a claim's session. The claim must come from [`Visible::locks`].
+    pub fn owner_of(&self, claim: &ClaimRef<'_>) -> &str {
+        self.state.session_ref(claim.session).map_or("", |session| session.owner)
+    }
+
+    /// The value of a claim from [`Visible::locks`].
+    pub fn value_of(&self, claim: &ClaimRef<'_>) -> &[u8] {
+        self.state.key_ref(claim.key).filter(|version| version.claim).map_or(&[], |version| version.value)
+    }
+
+    /// Returns a lock's history.
+    pub fn history_of(&self, name: &[u8]) -> LockHistory<'_> {
+        if self.may.see.contains(name) { self.holds.of(name) } else { LockHistory::default() }
+    }
+
+    /// Iterates over the recent forced releases, and then over the recent lock holds that expired.
+    /// Each group is ordered oldest first.
+    pub fn incidents(&self) -> impl Iterator<Item = &Hold<Vec<u8>>> {
+        self.holds.incidents.iter().map(|hold| &**hold).filter(|hold| self.may.see.contains(&hold.name))
+    }
+
+    /// Visits the keys in a span in order, claims included.
+    pub fn keys(&self, keys: &Span) -> impl Iterator<Item = KeyVersion<&[u8]>> + use<'_> {
+        self.may.read.within(keys).flat_map(|keys| self.state.keys_in(&keys))
+    }
+
+    /// Counts the keys that aren't claims.
+    pub fn count_keys(&self) -> usize {
+        if self.may.read.is_everything() {
+            let claims: usize = self.locks().map(|queue| queue.owning() + queue.waiting()).sum();
+            return (self.stats.keys as usize).saturating_sub(claims);
+        }
+        self.keys(&everything()).filter(|version| !version.claim).count()
+    }
+
+    /// Iterates over the caller's own sessions. Also includes another user's session if the caller
+    /// may read all of that session's keys.
+    pub fn sessions(&self) -> impl Iterator<Item = SessionRef<'_>> {
+        self.state.session_refs().filter(|session| self.shows(*session))
+    }
+
+    /// Finds a session by its id, if [`Visible::sessions`] includes it.
+    pub fn session(&self, id: SessionId) -> Option<SessionRef<'_>> {
+        self.state.session_ref(id).filter(|session| self.shows(*session))
+    }
+
+    fn shows(&self, session: SessionRef<'_>) -> bool {
+        let Permissions { read, user, .. } = &self.may;
+        read.is_everything()
+            || (session.keys().next().is_some() && session.keys().all(|key| read.contains(key)))
+            || (!user.is_empty() && session.principal() == user.as_str())
+    }
+
+    /// Visits a session's claims and keys.
+    pub fn bonds<'a>(&'a self, session: SessionRef<'a>) -> impl Iterator<Item = Bond> {
+        session.keys().filter_map(|key| match self.state.read(&ClaimByKey { key: key.clone() }).ok()? {
+            Some(claim) if !self.may.see.contains(&claim.name) => None,
+            Some(claim) if claim.owner => Some(Bond::Holds(claim.name)),
+            Some(claim) => Some(Bond::Waits(claim.name)),
+            None => self.may.read.contains(key).then_some(Bond::Key),
+        })
+    }
+
+    /// The time since a session's last renewal, by the state's clock.
+    pub fn renewed_ms_ago(&self, session: SessionRef<'_>) -> u64 {
+        self.stats.clock_ms.saturating_sub(session.renewed_ms)
+    }
+
+    /// The time until a key from [`Visible::keys`] expires, by the state's clock.
+    pub fn remaining_ms(&self, key: &[u8]) -> Option<u64> {
+        let end_ms = self.state.read(&EndOf(Bytes::copy_from_slice(key))).ok()??;
+        Some(end_ms.saturating_sub(self.stats.clock_ms))
+    }
+
+    /// Whether the caller may close a session.
+    pub fn may_close(&self, session: SessionId) -> bool {
+        self.state.read(&ActsFor { principal: &self.may.user, session }).unwrap_or(false)
+    }
+
+    /// The time at which this member started, and so began taking samples.
+    pub fn started_wall_ms(&self) -> u64 {
+        self.history.started_wall_ms
+    }
+
+    /// Returns the time between two samples, and the samples of the load, oldest first.
+    pub fn load(&self, from_wall_ms: u64, to_wall_ms: u64) -> (Duration, Vec<Load>) {
+        self.history.samples.lock().between(from_wall_ms, to_wall_ms, &self.may.see)
+    }
+}

@@ -1,0 +1,33 @@
+//! The cluster's recent history, for operators. The history is kept in bounded memory and is used
+//! only for display. This module isn't compiled into the simulation.
+//!
+//! - `holds` and `chunk` record the lock claims that have ended.
+//! - `elections` tracks which names clients use as elections.
+//! - `load` and `waiters` keep samples of the cluster's load.
+//! - `roster` records changes in the members' states, and changes of leader.
+//! - `store` combines all of these, and builds the report for other members.
+//! - `recorder` runs the tasks that poll other members and take samples.
+//!
+//! Callers read the history through [`crate::observe::caller_view`], which filters it by their
+//! permissions.
+
+mod chunk;
+mod elections;
+mod holds;
+mod load;
+mod recorder;
+mod roster;
+mod store;
+#[cfg(test)]
+mod tests;
+mod waiters;
+
+pub use self::{
+    chunk::{Ending, Hold},
+    holds::LockHistory,
+    load::Load,
+    recorder::{announce_stop, record},
+    roster::{MemberChange, MemberEvent, MemberRecord, MemberState, Roster},
+    store::History,
+};
+pub(crate) use self::{elections::ElectionNames, holds::HoldsSnapshot};

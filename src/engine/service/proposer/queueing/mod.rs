@@ -1,0 +1,11 @@
+//! Decides which waiting writes go into the next batch, and which are refused.
+
+pub(crate) mod fairness;
+#[cfg(test)]
+mod fairness_tests;
+pub(crate) mod lanes;
+#[cfg(test)]
+mod lanes_tests;
+pub mod lock_writes;
+pub(crate) mod queue;
+pub(crate) mod quota;

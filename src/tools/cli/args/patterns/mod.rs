@@ -1,0 +1,8 @@
+//! The arguments of the commands for patterns and the gateway.
+
+pub mod gateway;
+pub mod once;
+pub mod saga;
+pub mod service;
+pub mod shards;
+pub mod stream;

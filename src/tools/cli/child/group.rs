@@ -1,0 +1,121 @@
+//! Sends signals to all of a command's processes, and stops them. That covers the command's process
+//! group and its other descendants.
+
+use std::time::Duration;
+
+use nix::errno::Errno;
+use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::Pid;
+use tokio::process::Child;
+
+use super::descendants::Descendants;
+use super::orphans;
+use crate::signals;
+
+/// Interval for polling whether all processes have ended. Polling is needed because the system
+/// sends no notification.
+const POLL: Duration = Duration::from_millis(20);
+/// How long to wait after KILL. An unkillable process, such as one that is stuck on a dead disk,
+/// must not keep the lock from being released.
+const KILL_WAIT: Duration = Duration::from_secs(1);
+
+/// The processes of a command.
+pub struct Group {
+    /// The command's process id, which is also the id of its process group.
+    pub id: Pid,
+    descendants: Descendants,
+    was_asked_to_end: bool,
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        orphans::forget(self.id);
+    }
+}
+
+impl Group {
+    /// Starts tracking a command that was just spawned with this [mark](super::descendants::MARK)
+    /// in its environment.
+    pub fn new(id: Pid, mark: String) -> Self {
+        orphans::leave_to_its_parent(id);
+        Self { id, descendants: Descendants::new(id, mark), was_asked_to_end: false }
+    }
+
+    /// Whether a forwarded signal has asked the command to end.
+    pub fn was_asked_to_end(&self) -> bool {
+        self.was_asked_to_end
+    }
+
+    /// Sends a signal to the process group, which may already be gone.
+    pub fn send(&self, signal: Signal) {
+        let _ = killpg(self.id, signal);
+    }
+
+    /// Sends a signal and then CONT, since a suspended process reacts only to KILL until it is
+    /// resumed.
+    pub fn forward(&mut self, signal: Signal) {
+        if signals::asks_to_end(signal) {
+            self.was_asked_to_end = true;
+            // Record the descendants now. Once their parents have exited, they can't be found
+            // through their parent ids.
+            self.descendants.outside_group();
+        }
+        self.send(signal);
+        self.send(Signal::SIGCONT);
+    }
+
+    fn send_to_all(&mut self, signals: &[Signal]) {
+        let outside = self.descendants.outside_group();
+        for &signal in signals {
+            self.send(signal);
+            for &process in &outside {
+                let _ = kill(process, signal);
+            }
+        }
+    }
+
+    fn is_empty(&mut self) -> bool {
+        // Reap first, because zombies count as members of the group.
+        orphans::collect();
+        killpg(self.id, None) == Err(Errno::ESRCH) && self.descendants.outside_group().is_empty()
+    }
+
+    /// Sends TERM to all remaining processes, and KILL after the grace period or at the deadline.
+    /// Returns whether the command had exited and left processes running.
+    ///
+    /// A command that exited by itself may have started a daemon on purpose, so daemons are left
+    /// running in that case.
+    pub async fn end(&mut self, child: &mut Child, grace: Duration, deadline: impl Future<Output = ()>) -> bool {
+        let status = child.try_wait().ok().flatten();
+        if !self.was_asked_to_end && status.is_some_and(|status| status.code().is_some()) {
+            self.descendants.spare_daemons();
+        }
+        if self.is_empty() {
+            return false;
+        }
+        self.send_to_all(&[Signal::SIGTERM, Signal::SIGCONT]);
+        let has_ended = tokio::select! {
+            biased;
+            ended = tokio::time::timeout(grace, self.emptied(child, &[])) => ended.is_ok(),
+            () = deadline => false,
+        };
+        if !has_ended {
+            self.send_to_all(&[Signal::SIGKILL]);
+            let _ = tokio::time::timeout(KILL_WAIT, self.emptied(child, &[Signal::SIGKILL])).await;
+        }
+        status.is_some()
+    }
+
+    /// Waits until no process is left. Sends the `repeated` signals at each poll, to reach
+    /// processes that were forked in the meantime.
+    async fn emptied(&mut self, child: &mut Child, repeated: &[Signal]) {
+        // Ignore errors: an error only means that the child was already reaped.
+        let _ = child.wait().await;
+        while !self.is_empty() {
+            if !repeated.is_empty() {
+                self.send_to_all(repeated);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}

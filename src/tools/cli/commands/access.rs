@@ -1,0 +1,379 @@
+//! Access control: the commands `access`, `user`, `role`, `login`, `whoami` and `can`.
+
+use std::ffi::{OsStr, OsString};
+use std::io::IsTerminal;
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ringfence_client::{Keys, Rights, Role, Rule, User, WhoAmI};
+
+use crate::args::access::{AccessCommand, CanArgs, LoginArgs, PasswordArgs, RoleCommand, UserCommand, Verb};
+use crate::context::{Context, Done};
+use crate::output::exit;
+use crate::output::failure::Failure;
+use crate::output::{Object, Table, escape, wall_time};
+use crate::tokens::{self, Token};
+
+/// The role that `access on` grants to its caller.
+const ADMIN: &str = "admin";
+/// Shortest interval between two checks of whether a token needs to be renewed.
+const RENEWAL_POLL_MIN: Duration = Duration::from_millis(100);
+const RENEWAL_POLL_MAX: Duration = Duration::from_secs(60);
+/// Maximum size of a password file. A larger file surely doesn't contain just a password.
+const PASSWORD_BYTES_MAX: u64 = 4096;
+
+/// Runs an `access` subcommand, which switches the enforcement of access rules on or off.
+pub async fn run(context: &Context, command: AccessCommand) -> Done {
+    let access = context.client.access();
+    let enforced = match command {
+        AccessCommand::On { admin, password } => {
+            switch_on(context, admin, &password).await?;
+            true
+        }
+        AccessCommand::Off => {
+            access.enforce(false).await?;
+            false
+        }
+        AccessCommand::Status => access.who_am_i().await?.enforced,
+    };
+    let words = if enforced { "roles are enforced" } else { "roles are not enforced: everybody may do everything" };
+    context.finish(|| Object::new().field("enforced", enforced), || words.to_owned())
+}
+
+/// Gives the caller the admin role, and then switches on access control as that admin. The cluster
+/// refuses to switch it on if that would lock the caller out.
+async fn switch_on(context: &Context, admin: Option<String>, password: &PasswordArgs) -> Result<(), Failure> {
+    let access = context.client.access();
+    let (principal, is_admin) = match access.who_am_i().await {
+        Ok(me) if me.enforced => return Ok(()),
+        Ok(me) => (me.principal, me.admin),
+        // The saved token may be from a former cluster at this address. Ignore that the cluster
+        // rejects the token, because the login below replaces the token.
+        Err(ringfence_client::Error::Refused { reason, .. }) if reason == "UNIDENTIFIED" && admin.is_some() => {
+            (String::new(), false)
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let everything = Rule { keys: Keys::Prefix("".into()), rights: Rights::ALL };
+    let named = !principal.is_empty();
+    let name = match admin.filter(|name| !named || *name != principal) {
+        Some(name) => name,
+        None if named && is_admin => return Ok(access.enforce(true).await?),
+        None if named => principal.clone(),
+        None => {
+            return Err(Failure::usage("you aren't logged in, so you would lock yourself out")
+                .next("name the admin to log in as: `ringfence access on --admin NAME`"));
+        }
+    };
+    let known = access.show().await?;
+    if !known.roles.iter().any(|role| role.name == ADMIN && role.rules.contains(&everything)) {
+        access.put_role(Role { name: ADMIN.to_owned(), rules: vec![everything] }).await?;
+    }
+    let roles = [ADMIN.to_owned()];
+    let user = known.users.iter().find(|user| user.name == name);
+    if name == principal {
+        match user {
+            Some(_) => access.change_roles(&name, &roles, &[]).await?,
+            None => access.add_user(&name, None, &roles).await?,
+        }
+        return Ok(access.enforce(true).await?);
+    }
+    let has_password = user.is_some_and(|user| user.has_password);
+    let secret = read_password(password, &name, !has_password)?;
+    match user {
+        Some(_) => {
+            if !has_password {
+                access.set_password(&name, Some(&secret)).await?;
+            }
+            access.change_roles(&name, &roles, &[]).await?;
+        }
+        None => access.add_user(&name, Some(&secret), &roles).await?,
+    }
+    let token = access.login(&name, &secret, Duration::ZERO).await?;
+    context.client_with(&token)?.access().enforce(true).await?;
+    tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))
+}
+
+/// Runs a `user` subcommand.
+pub async fn user(context: &Context, command: UserCommand) -> Done {
+    let access = context.client.access();
+    let (name, done) = match command {
+        UserCommand::List => {
+            let users = access.show().await?.users;
+            let table = Table { header: &["USER", "PASSWORD", "ROLES"], row: user_row };
+            context.output.rows(&users, user_object, &table, "there are no users")?;
+            return Ok(exit::DONE);
+        }
+        UserCommand::Add { name, roles, password, no_password } => {
+            let secret = if no_password { None } else { Some(read_password(&password, &name, true)?) };
+            access.add_user(&name, secret.as_deref(), &roles).await?;
+            (name, "added")
+        }
+        UserCommand::Delete { name } => {
+            access.delete_user(&name).await?;
+            (name, "deleted")
+        }
+        UserCommand::Grant { name, roles } => {
+            access.change_roles(&name, &roles, &[]).await?;
+            (name, "granted")
+        }
+        UserCommand::Revoke { name, roles } => {
+            access.change_roles(&name, &[], &roles).await?;
+            (name, "revoked")
+        }
+        UserCommand::Password { name, no_password: true, .. } => {
+            access.set_password(&name, None).await?;
+            (name, "password changed")
+        }
+        UserCommand::Password { name, password, present_password_file: present, .. } => {
+            change_password(context, &name, &password, present).await?;
+            (name, "password changed")
+        }
+    };
+    context.finish(|| Object::new().field("user", name.as_str()).field("done", done), || done.to_owned())
+}
+
+/// Changes a password. Admins don't need the current password. A user who enters the current
+/// password stays logged in after the change.
+async fn change_password(
+    context: &Context,
+    name: &str,
+    password: &PasswordArgs,
+    present: Option<PathBuf>,
+) -> Result<(), Failure> {
+    let access = context.client.access();
+    let me = access.who_am_i().await;
+    let is_admin = me.as_ref().is_ok_and(|me| me.admin || me.machine || !me.enforced);
+    if present.is_none() && is_admin {
+        return Ok(access.set_password(name, Some(&read_password(password, name, true)?)).await?);
+    }
+    let present = if present.is_none() && !std::io::stdin().is_terminal() {
+        return Err(Failure::usage("only admins can change a password without giving the current one")
+            .next("name a file with it: --present-password-file"));
+    } else {
+        read_secret(present.as_deref(), &format!("Current password of {}", escape(name.as_bytes())))?
+    };
+    let new = read_password(password, name, true)?;
+    access.change_password(name, &present, &new).await?;
+    if me.is_ok_and(|me| me.principal == name) && tokens::find(&context.endpoints.0).is_some() {
+        let token = access.login(name, &new, Duration::ZERO).await?;
+        tokens::keep(&context.endpoints.0, &token).map_err(|error| Failure::io("the token can't be saved", &error))?;
+    }
+    Ok(())
+}
+
+fn user_object(user: &User) -> Object {
+    let roles = user.roles.clone();
+    Object::new().field("user", user.name.as_str()).field("has_password", user.has_password).field("roles", roles)
+}
+
+fn user_row(user: &User) -> Vec<String> {
+    let name = if user.name.is_empty() { "(nobody)".to_owned() } else { escape(user.name.as_bytes()) };
+    let password = if user.has_password { "yes" } else { "no" };
+    vec![name, password.to_owned(), escape(user.roles.join(", ").as_bytes())]
+}
+
+/// Runs a `role` subcommand.
+pub async fn role(context: &Context, command: RoleCommand) -> Done {
+    let access = context.client.access();
+    let (name, done) = match command {
+        RoleCommand::List => {
+            let roles = access.show().await?.roles;
+            let table = Table { header: &["ROLE", "ALLOWS"], row: role_row };
+            context.output.rows(&roles, role_object, &table, "there are no roles")?;
+            return Ok(exit::DONE);
+        }
+        RoleCommand::Put { name, read, write, lock, admin } => {
+            let rules =
+                |keys: Vec<OsString>, rights| keys.into_iter().map(move |text| Rule { keys: keys_of(&text), rights });
+            let mut all: Vec<Rule> = rules(read, rights_of(Verb::Read)).collect();
+            all.extend(rules(write, rights_of(Verb::Write)));
+            all.extend(rules(lock, rights_of(Verb::Lock)));
+            all.extend(admin.then(|| Rule { keys: Keys::Prefix("".into()), rights: rights_of(Verb::Admin) }));
+            access.put_role(Role { name: name.clone(), rules: all }).await?;
+            (name, "put")
+        }
+        RoleCommand::Delete { name } => {
+            access.delete_role(&name).await?;
+            (name, "deleted")
+        }
+    };
+    context.finish(|| Object::new().field("role", name.as_str()).field("done", done), || done.to_owned())
+}
+
+fn verbs(Rights { read, write, lock, admin }: Rights) -> Vec<&'static str> {
+    let all = [(read, "read"), (write, "write"), (lock, "lock"), (admin, "admin")];
+    all.into_iter().filter_map(|(has, verb)| has.then_some(verb)).collect()
+}
+
+fn role_object(role: &Role) -> Object {
+    let rules = role.rules.iter().map(|rule| {
+        let object = Object::new().field("rights", verbs(rule.rights));
+        match &rule.keys {
+            Keys::One(key) => object.bytes("key", key),
+            Keys::Prefix(prefix) => object.bytes("prefix", prefix),
+            Keys::Range(from, to) => object.bytes("from", from).bytes("to", to),
+        }
+    });
+    Object::new().field("role", role.name.as_str()).list("rules", rules)
+}
+
+fn role_row(role: &Role) -> Vec<String> {
+    let rule = |rule: &Rule| {
+        let keys = match &rule.keys {
+            Keys::One(key) => escape(key),
+            Keys::Prefix(prefix) => format!("{}*", escape(prefix)),
+            Keys::Range(from, to) => format!("{}..{}", escape(from), escape(to)),
+        };
+        format!("{} {keys}", verbs(rule.rights).join(","))
+    };
+    let rules: Vec<String> = role.rules.iter().map(rule).collect();
+    vec![escape(role.name.as_bytes()), rules.join("; ")]
+}
+
+/// Parses a key, or a prefix with a trailing `*` such as `app/*`.
+fn keys_of(text: &OsStr) -> Keys {
+    let bytes = text.as_bytes();
+    match bytes.strip_suffix(b"*") {
+        Some(prefix) => Keys::Prefix(prefix.to_vec().into()),
+        None => Keys::One(bytes.to_vec().into()),
+    }
+}
+
+fn rights_of(verb: Verb) -> Rights {
+    Rights {
+        read: verb == Verb::Read,
+        write: verb == Verb::Write,
+        lock: verb == Verb::Lock,
+        admin: verb == Verb::Admin,
+    }
+}
+
+/// Logs in. With `--renew`, keeps running and replaces the token before it expires.
+pub async fn login(context: &Context, args: LoginArgs) -> Done {
+    let mut token = log_in(context, &args).await?;
+    if !args.renew {
+        return Ok(exit::DONE);
+    }
+    loop {
+        let Some(current) = &token else {
+            return Err(Failure::new(exit::INTERNAL, "PROTOCOL", "the token has no expiry time"));
+        };
+        let life = current.left();
+        // Tokens expire by the wall clock, but timers pause while the machine is suspended. So the
+        // loop polls the clock instead of sleeping once.
+        let poll_period = (life / 20).clamp(RENEWAL_POLL_MIN, RENEWAL_POLL_MAX);
+        while current.left() > life / 3 {
+            tokio::time::sleep(poll_period).await;
+        }
+        token = loop {
+            match log_in(context, &args).await {
+                Ok(next) => break next,
+                Err(failure) => context.output.warn(&format!("no new token yet: {}", failure.message)),
+            }
+            tokio::time::sleep(poll_period).await;
+        };
+    }
+}
+
+async fn log_in(context: &Context, args: &LoginArgs) -> Result<Option<Token>, Failure> {
+    let secret = read_password(&args.password, &args.name, false)?;
+    let text = context.client.access().login(&args.name, &secret, args.life).await?;
+    let token = Token::read(&text);
+    let until = token.as_ref().map(|token| token.until_wall_ms);
+    match &args.out {
+        Some(out) if out == Path::new("-") => {
+            context.output.either(
+                || Object::new().field("token", text.as_str()).field("until_wall_ms", until),
+                || text.clone(),
+            )?;
+            return Ok(token);
+        }
+        Some(out) => tokens::write(out, &text),
+        None => tokens::keep(&context.endpoints.0, &text),
+    }
+    .map_err(|error| Failure::io("the token can't be saved", &error))?;
+    let name = args.name.as_str();
+    context.output.either(
+        || Object::new().field("user", name).field("until_wall_ms", until),
+        || format!("logged in as {}{}", escape(name.as_bytes()), until_words(until)),
+    )?;
+    Ok(token)
+}
+
+fn until_words(until_wall_ms: Option<u64>) -> String {
+    until_wall_ms.map_or_else(String::new, |until| format!(", until {}", wall_time(until)))
+}
+
+/// Shows the current user and its roles.
+pub async fn who_am_i(context: &Context) -> Done {
+    let me = context.client.access().who_am_i().await?;
+    let until = context.login.token().filter(|token| token.user == me.principal).map(|token| token.until_wall_ms);
+    let object = || {
+        Object::new()
+            .field("principal", me.principal.as_str())
+            .field("roles", me.roles.clone())
+            .field("admin", me.admin)
+            .field("machine", me.machine)
+            .field("enforced", me.enforced)
+            .field("until_wall_ms", until)
+    };
+    context.finish(object, || format!("{}{}", who_line(&me), until_words(until)))
+}
+
+fn who_line(me: &WhoAmI) -> String {
+    let name = match me.principal.as_str() {
+        _ if me.machine => "the machine's token: you may do everything through this member".to_owned(),
+        "" => "the anonymous user".to_owned(),
+        name => escape(name.as_bytes()),
+    };
+    let roles =
+        if me.roles.is_empty() { String::new() } else { format!(", with {}", escape(me.roles.join(", ").as_bytes())) };
+    let rules = if me.enforced { "" } else { " (roles are not enforced)" };
+    format!("{name}{roles}{rules}")
+}
+
+/// Checks whether a user has a permission.
+pub async fn can(context: &Context, args: CanArgs) -> Done {
+    let keys = keys_of(args.key.as_deref().unwrap_or(OsStr::new("*")));
+    let allowed = context.client.access().can(&args.who, rights_of(args.verb), keys).await?;
+    context
+        .output
+        .either(|| Object::new().field("allowed", allowed), || if allowed { "yes" } else { "no" }.to_owned())?;
+    Ok(if allowed { exit::DONE } else { exit::NO })
+}
+
+/// Reads the password from the password file, standard input or a prompt. With `new`, the prompt
+/// asks twice.
+pub fn read_password(args: &PasswordArgs, name: &str, new: bool) -> Result<String, Failure> {
+    let file = args.password_file.as_deref();
+    let password = read_secret(file, &format!("Password of {}", escape(name.as_bytes())))?;
+    let is_typed = file.is_none() && std::io::stdin().is_terminal();
+    if new && is_typed && ask("Once more")? != password {
+        return Err(Failure::usage("the two passwords differ").next("run the command again"));
+    }
+    Ok(password)
+}
+
+fn read_secret(file: Option<&Path>, prompt: &str) -> Result<String, Failure> {
+    let password = match file {
+        None if std::io::stdin().is_terminal() => ask(prompt)?,
+        file => {
+            let path = file.unwrap_or(Path::new("-"));
+            let bytes = ringfence_input::read(path, PASSWORD_BYTES_MAX);
+            let bytes = bytes.map_err(|error| Failure::io(&path.display().to_string(), &error))?;
+            ringfence_input::text(&bytes).map_err(|error| Failure::usage(format!("the password {error}")))?
+        }
+    };
+    // Strip the newline that editors add at the end of a file.
+    match password.trim_end_matches(['\n', '\r']) {
+        "" => Err(Failure::usage("no password was given").next("name a file with --password-file, or type it")),
+        password => Ok(password.to_owned()),
+    }
+}
+
+fn ask(prompt: &str) -> Result<String, Failure> {
+    rpassword::prompt_password(format!("{prompt}: "))
+        .map_err(|error| Failure::io("can't prompt for the password", &error))
+}

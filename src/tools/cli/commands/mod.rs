@@ -1,0 +1,15 @@
+//! The commands, with one file or folder for each.
+
+pub mod access;
+pub mod backup;
+pub mod bench;
+pub mod cluster;
+pub mod elect;
+pub mod fence;
+pub mod import;
+pub mod kv;
+pub mod lock;
+pub mod patterns;
+pub mod session;
+pub mod watch;
+pub mod zookeeper;

@@ -1,0 +1,97 @@
+//! `ringfence stream follow --consumer`: runs a command for each event.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use nix::sys::signal::Signal;
+use ringfence_patterns::{Error, HandlerError, Outage, RecordedEvent, Streams};
+use tokio::sync::{Mutex, broadcast, oneshot};
+
+use crate::args::RunArgs;
+use crate::args::patterns::stream::FollowArgs;
+use crate::child::run::{Ended, run_in_background};
+use crate::context::Context;
+use crate::output::Object;
+use crate::output::failure::Failure;
+use crate::signals::Signals;
+use crate::{child::become_command, holding::hold, output::log};
+
+/// The exit code with which the command reports an outage: `EX_TEMPFAIL` of `sysexits.h`.
+const OUTAGE: u8 = 75;
+
+struct Handler {
+    args: RunArgs,
+    variables: Vec<(&'static str, String)>,
+    signals: broadcast::Sender<Signal>,
+    /// Locked while a command runs. The mutex is needed because a command that has timed out may
+    /// still be in its grace period when the next event arrives.
+    running: Arc<Mutex<()>>,
+}
+
+pub async fn run(context: &Context, name: String, args: FollowArgs) -> Result<(), Failure> {
+    become_command::check(&args.command)?;
+    let mut signals = Signals::new()?;
+    log::start(context.output.is_json());
+    let handler = Arc::new(Handler {
+        args: RunArgs { grace: args.grace, command: args.command },
+        variables: hold::cluster_variables(context),
+        signals: broadcast::Sender::new(16),
+        running: Arc::default(),
+    });
+    let (streams, shared) =
+        (Streams::at(&context.client, args.name).ttl(args.ttl.ttl).within(args.within), handler.clone());
+    let handle = move |event, then| shared.clone().handle(event).map(|done| done.map(|()| then));
+    let consumer = match &args.stream {
+        Some(stream) => streams.react_to(stream, name, handle),
+        None => streams.react(name, handle),
+    };
+    let failed = async {
+        match consumer.ready().await {
+            // Give up if the cluster has never answered, because a wrong address is then more
+            // likely than an outage.
+            Err(error) if !error.is_transient() || !context.is_answered().await => error,
+            // After an outage, the name may still turn out to be used for other streams.
+            _ => loop {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if let Some(error @ Error::Conflict { .. }) = consumer.trouble() {
+                    break error;
+                }
+            },
+        }
+    };
+    let done = tokio::select! {
+        error = failed => Err(error.into()),
+        () = signals.forward_until_end(&handler.signals) => Ok(()),
+    };
+    // Wait for the running command first, so that the consumer keeps its lock until the command has
+    // exited.
+    let _no_command = handler.running.lock().await;
+    consumer.stop().await;
+    done
+}
+
+impl Handler {
+    /// Runs the command for one event. The consumer drops this future when the time limit passes or
+    /// the lock is lost. Stopping a process takes time, so the command runs in a spawned task,
+    /// which outlives this future. The task stops the command when the `oneshot` sender is dropped.
+    async fn handle(self: Arc<Self>, event: RecordedEvent) -> Result<(), HandlerError> {
+        let running = self.running.clone().lock_owned().await;
+        let (_wanted, unwanted) = oneshot::channel::<()>();
+        let mut variables = self.variables.clone();
+        variables.push(("RINGFENCE_EVENT", super::lines::json(Object::new(), &event)));
+        let command = tokio::spawn(async move {
+            let _running = running;
+            run_in_background(&self.args, &variables, self.signals.subscribe(), unwanted.map(drop)).await
+        });
+        match command.await? {
+            Ok(Ended::Exited(0)) => Ok(()),
+            Ok(Ended::Exited(OUTAGE)) => Err(Outage::new(format!("the command ended with exit code {OUTAGE}")).into()),
+            Ok(Ended::Exited(code)) => Err(format!("the command ended with exit code {code}").into()),
+            Ok(Ended::Lost(())) => Err("the command was stopped".into()),
+            // A command that can't start isn't the event's fault. Report an outage, so that the
+            // event isn't parked.
+            Err(failure) => Err(Outage::new(failure.message).into()),
+        }
+    }
+}

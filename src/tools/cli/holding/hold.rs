@@ -1,0 +1,259 @@
+//! Holds a claim for `lock run`, `lock acquire`, `elect run` and `once`, and runs a command while
+//! the claim is held.
+
+use std::future::pending;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use futures::FutureExt;
+use ringfence_client::{Claim, Error, LockGuard, Loss, Session};
+use tokio::time::{Instant, sleep};
+
+use super::claim_request::{Noun, Request};
+use super::waiting;
+use crate::args::RunArgs;
+use crate::child::environment;
+use crate::child::run::{self, Ended};
+use crate::context::{Context, Done};
+use crate::output::exit;
+use crate::output::failure::Failure;
+use crate::output::{Output, escape};
+use crate::signals::Signals;
+
+/// Once `--max-hold` has passed, the command gets KILL at least this long before the lease expires.
+const KILL_MARGIN: Duration = Duration::from_millis(100);
+
+/// A claim that was granted, with a session of its own.
+pub struct Held {
+    noun: Noun,
+    /// The claim's description for messages.
+    words: String,
+    session: Session,
+    guard: LockGuard,
+    granted: Instant,
+    max_hold: Option<Duration>,
+    yield_after: Option<Duration>,
+    /// If the command exited by itself but left other processes running, its exit code.
+    outlived_exit: OnceLock<u8>,
+}
+
+/// Why the work under a claim must stop.
+pub enum End {
+    Lost(Loss),
+    /// The given candidate is next in line and has a higher priority, so this leader must yield.
+    Outranked(Box<Claim>),
+}
+
+impl End {
+    /// Whether the session is still alive, and so must be closed after the work has stopped.
+    pub fn leaves_session(&self) -> bool {
+        matches!(self, Self::Lost(Loss::Revoked | Loss::HeldTooLong) | Self::Outranked(_))
+    }
+}
+
+/// Makes a claim and waits for the grant. A signal ends the wait and withdraws the claim. The wait
+/// continues through an outage: see [`waiting`].
+pub async fn acquire(context: &Context, signals: &mut Signals, request: &Request<'_>) -> Result<Held, Failure> {
+    let (session, guard) = waiting::granted(context, signals, request).await?;
+    let (max_hold, yield_after) = (request.lease.max_hold, request.yield_after);
+    Ok(Held {
+        noun: request.noun,
+        words: request.words(),
+        session,
+        guard,
+        granted: Instant::now(),
+        max_hold,
+        yield_after,
+        outlived_exit: OnceLock::new(),
+    })
+}
+
+impl Held {
+    /// The guard of the claim.
+    pub fn guard(&self) -> &LockGuard {
+        &self.guard
+    }
+
+    /// Runs a command until it exits or must stop. `variable` is the environment variable in which
+    /// the command receives the claim's name.
+    pub async fn run(
+        &self,
+        context: &Context,
+        args: &RunArgs,
+        variable: &'static str,
+        signals: &mut Signals,
+    ) -> Result<Ended<End>, Failure> {
+        let claims = self.guard.claims().iter();
+        let claims: Vec<_> =
+            claims.map(|claim| (String::from_utf8_lossy(&claim.name).into_owned(), claim.token)).collect();
+        let mut environment = environment::variables(variable, self.session.id(), &claims);
+        environment.extend(cluster_variables(context));
+        let (ended, left_processes) =
+            run::run(args, &environment, signals, self.ended(context.output), self.lease_ending()).await?;
+        if let (Ended::Exited(code), true) = (&ended, left_processes) {
+            let _ = self.outlived_exit.set(*code);
+        }
+        Ok(ended)
+    }
+
+    /// Waits until the claim is lost, or should be handed over. Cancel safe.
+    pub async fn ended(&self, output: Output) -> End {
+        tokio::select! {
+            biased;
+            loss = self.guard.lost() => End::Lost(loss),
+            successor = self.successor(output) => End::Outranked(Box::new(successor)),
+        }
+    }
+
+    async fn successor(&self, output: Output) -> Claim {
+        let Some(after) = self.yield_after else { return pending().await };
+        match self.guard.successor(after).await {
+            Ok(successor) => return successor,
+            // The lock was lost. `ended` learns of the loss from `guard.lost()`, so don't report
+            // the loss here.
+            Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {}
+            Err(error) => output.warn(&format!("--yield-after has no effect during this term: {error}")),
+        }
+        pending().await
+    }
+
+    /// Resolves once `--max-hold` has passed and the remaining lease is about to run out.
+    async fn lease_ending(&self) {
+        let Some(limit) = self.max_hold else { return pending().await };
+        sleep(limit.saturating_sub(self.granted.elapsed())).await;
+        sleep(self.session.remaining().saturating_sub(KILL_MARGIN)).await;
+    }
+
+    /// Returns the failure that explains why the work had to stop.
+    pub fn failure(&self, end: &End) -> Failure {
+        let failure = |message| Failure::new(exit::LOST, self.noun.lost_reason(), format!("{} {message}", self.words));
+        let why = match end {
+            End::Outranked(successor) => {
+                let (owner, priority) = (escape(successor.session_owner.as_bytes()), successor.priority().unwrap_or(0));
+                return failure(format!("was handed over to {owner}, which has priority {priority}"))
+                    .next("leave --yield-after out to stay the leader");
+            }
+            End::Lost(Loss::HeldTooLong) => {
+                let limit = humantime::format_duration(self.max_hold.unwrap_or_default());
+                return failure(format!("was lost: it was held for longer than --max-hold {limit}"))
+                    .next("find out why the work took so long, or raise --max-hold");
+            }
+            End::Lost(Loss::Lapsed) => "no renewal was acknowledged in time",
+            End::Lost(Loss::Expired) => "its session ended in the cluster",
+            End::Lost(Loss::Revoked) => "its claim was taken away by a forced release, or its session was closed",
+            End::Lost(_) => "it was given up",
+        };
+        failure(format!("was lost: {why}"))
+            .next("the next owner has a higher token; let the protected resource check tokens")
+    }
+
+    /// Returns a failure for one special case: the command itself exited in time, but left
+    /// processes running, and `--max-hold` passed while this program was stopping them.
+    fn overrun_after_exit(&self) -> Option<Failure> {
+        let (code, limit) = (self.outlived_exit.get()?, humantime::format_duration(self.max_hold?));
+        if self.guard.lost().now_or_never()? != Loss::HeldTooLong {
+            return None;
+        }
+        let message = format!(
+            "{} was held for longer than --max-hold {limit}: the command ended with exit code {code}, but left \
+             processes running that didn't stop in time after TERM",
+            self.words
+        );
+        let mut step = "make the command wait for its child processes or stop them, or lower --grace".to_owned();
+        if !self.session.is_valid() {
+            step += "; the lease ran out, so their last work may have overlapped with another owner's";
+        }
+        Some(Failure::new(exit::LOST, self.noun.lost_reason(), message).next(step))
+    }
+
+    /// Releases the claim. If the cluster can't be reached, this only prints a note, because the
+    /// claim will expire with its session.
+    ///
+    /// # Errors
+    /// If the claim was already lost, or `--max-hold` has passed.
+    pub async fn give_up(self, output: Output) -> Result<(), Failure> {
+        let overrun = self.overrun_after_exit();
+        let Self { noun, words, session, guard, .. } = self;
+        // Wait at most one TTL. After that, the claim has expired anyway.
+        let ttl = session.ttl();
+        let given = tokio::time::timeout(ttl, release(guard, &session)).await;
+        match given.unwrap_or_else(|_| Err(Error::Timeout { message: "release".to_owned() })) {
+            Ok(()) => Ok(()),
+            Err(Error::NotHeld { .. } | Error::SessionLost { .. }) => {
+                let message = format!("{words} was lost before it was given up");
+                let step =
+                    "the last work may have overlapped with another owner's; let the protected resource check tokens";
+                Err(overrun.unwrap_or_else(|| Failure::new(exit::LOST, noun.lost_reason(), message).next(step)))
+            }
+            Err(error) => {
+                output.progress(&format!("ringfence: {words} stays until its TTL has passed: {error}"));
+                Ok(())
+            }
+        }
+    }
+
+    /// Lets the claim expire after its TTL, without renewing or releasing the claim.
+    pub fn leave(self) {
+        // Skip the destructors, which would release the claim.
+        std::mem::forget(self.guard);
+        std::mem::forget(self.session);
+    }
+}
+
+async fn release(guard: LockGuard, session: &Session) -> Result<(), Error> {
+    let released = guard.release().await;
+    // Close the session even if the claim was released by force, because a forced release leaves
+    // the session open. Skip the close if the release didn't reach the cluster, because the close
+    // would fail too.
+    let closed = match &released {
+        Ok(()) | Err(Error::NotHeld { .. }) => session.close().await,
+        Err(_) => Ok(()),
+    };
+    released.and(closed)
+}
+
+/// Returns the environment variables that let a child command connect to the same cluster, and
+/// authenticate as the same user.
+pub fn cluster_variables(context: &Context) -> Vec<(&'static str, String)> {
+    let mut environment = vec![("RINGFENCE_ENDPOINTS", context.endpoints.0.join(","))];
+    environment.extend(context.tls.environment());
+    let credentials = context.credentials.as_ref().and_then(|file| std::path::absolute(file).ok());
+    if let Some(file) = credentials.as_ref().and_then(|file| file.to_str()) {
+        environment.push(("RINGFENCE_CREDENTIALS", file.to_owned()));
+    }
+    environment
+}
+
+/// Runs a command while, and only while, the claim is held. Returns the command's exit code. A
+/// candidate that loses the leadership campaigns again, and restarts the command after winning.
+pub async fn run_command(context: &Context, request: &Request<'_>, args: &RunArgs, variable: &'static str) -> Done {
+    let mut signals = Signals::new()?;
+    let mut lost = None;
+    loop {
+        let held = match (acquire(context, &mut signals, request).await, lost) {
+            // If the new campaign fails, report the earlier loss of the leadership, which is the
+            // more useful error.
+            (Err(failure), Some(lost)) if [exit::NOT_GRANTED, exit::UNAVAILABLE].contains(&failure.code) => {
+                return Err(lost);
+            }
+            (held, _) => held?,
+        };
+        let end = match held.run(context, args, variable, &mut signals).await {
+            Ok(Ended::Exited(code)) => return held.give_up(context.output).await.map(|()| code),
+            Ok(Ended::Lost(end)) => end,
+            Err(failure) => {
+                let _ = held.give_up(context.output).await;
+                return Err(failure);
+            }
+        };
+        let failure = held.failure(&end);
+        if end.leaves_session() {
+            let _ = held.give_up(context.output).await;
+        }
+        if request.noun != Noun::Leadership || signals.asked_to_end() {
+            return Err(failure);
+        }
+        context.output.warn(&format!("{}; it campaigns again", failure.message));
+        lost = Some(failure);
+    }
+}
