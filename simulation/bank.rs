@@ -178,7 +178,6 @@ pub const EXPECTED: &[Expected] = expected! {
     MutedFollowerStaysReady, Calm, false, ["agreement", "progress"], "A follower that can't call its leader stays ready.";
     PurgedByTwo, Calm, false, ["progress"], "Both openraft and the upkeep decide how far the log is purged.";
     StalledSnapshotAwaited, Calm, false, ["progress"], "A leader waits for a snapshot whose transfer stands still.";
-    RequestsOutliveAnswers, Calm, false, ["progress"], "The requests of an abandoned replication stream block the next stream.";
     StartBeforeRelease, Calm, false, ["progress"], "The simulation starts a server before its old tasks have released sled's file.";
     FailingDiskNotExcused, Calm, false, ["progress"], "The simulation expects a server to keep running on a disk that fails.";
 };
@@ -355,7 +354,9 @@ pub fn broken(expected: &Expected, seed: u64, seconds: u32, without: Option<Tech
     /// The results of those runs. The searches for most mistakes need the same ones.
     static CONTROLS: Mutex<BTreeMap<Setup, Vec<String>>> = Mutex::new(BTreeMap::new());
 
-    if let Some(kept) = crate::regressions::all().iter().find(|kept| kept.mistake == expected.bug && !expected.quick) {
+    if let Some(kept) =
+        crate::regressions::all().iter().find(|kept| kept.mistake == Some(expected.bug) && !expected.quick)
+    {
         return kept.broken(seed, true).filter(|_| kept.broken(seed, false).is_none()).map(|it| it.checker.to_owned());
     }
     let verdict = |bug| {

@@ -13,7 +13,8 @@ use crate::{
 /// A schedule that once showed a bug.
 pub struct Regression {
     pub path: PathBuf,
-    pub mistake: Bug,
+    /// `None` if a dependency has the fix.
+    pub mistake: Option<Bug>,
     pub schedule: Schedule,
 }
 
@@ -33,7 +34,10 @@ pub fn all() -> Vec<Regression> {
 fn read(path: PathBuf) -> Result<Regression, String> {
     let text = fs::read_to_string(&path).map_err(|error| error.to_string())?;
     let name = text.lines().find_map(|line| line.strip_prefix("# mistake "));
-    let mistake = *Bug::ALL.iter().find(|bug| Some(bug.name()) == name).ok_or("no `# mistake NAME` names a mistake")?;
+    let mistake = Bug::ALL.iter().copied().find(|bug| Some(bug.name()) == name);
+    if mistake.is_none() && name != Some("none") {
+        return Err("no `# mistake NAME` names a mistake".to_owned());
+    }
     Ok(Regression { path, mistake, schedule: text.parse()? })
 }
 
@@ -41,7 +45,7 @@ impl Regression {
     /// Runs the faults with this seed's timing, and returns the first violation.
     #[must_use]
     pub fn broken(&self, seed: u64, has_mistake: bool) -> Option<Broken> {
-        let (schedule, bug) = (Some(Schedule { seed, ..self.schedule.clone() }), has_mistake.then_some(self.mistake));
+        let (schedule, bug) = (Some(Schedule { seed, ..self.schedule.clone() }), self.mistake.filter(|_| has_mistake));
         run(seed, &Options { schedule, bug, ..Options::default() }).first_broken().cloned()
     }
 }

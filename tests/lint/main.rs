@@ -60,9 +60,9 @@ const FORBIDDEN: &[(&str, &str, &str)] = &[
     ("apt-", "get ", "only `.ci/run` installs packages"),
 ];
 
-/// The paths that may refer to openraft: the raft crate, our replacement for a crate that openraft
-/// uses, and the tests that work on the log's files without a server.
-const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "src/common/base2histogram/", "tests/power/", "tests/lint"];
+/// The paths that may refer to openraft: the raft crate, and the tests that work on the log's files
+/// without a server.
+const KNOWS_OPENRAFT: &[&str] = &["src/engine/raft/", "tests/power/", "tests/lint"];
 /// The paths that may name sled: the log engine, and its crash tests, which open the database
 /// directly.
 const KNOWS_SLED: &[&str] =

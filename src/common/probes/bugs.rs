@@ -273,12 +273,10 @@ bank! {
     MinorityFollowerStaysReady = "minority-follower-stays-ready",
     /// A follower that can't call its leader stays ready.
     MutedFollowerStaysReady = "muted-follower-stays-ready",
-    /// Both openraft and the upkeep decide how far the log is purged.
+    /// Both openraft and `purging` decide how far the log is purged.
     PurgedByTwo = "purged-by-two",
     /// A leader waits for a snapshot whose transfer stands still.
     StalledSnapshotAwaited = "stalled-snapshot-awaited",
-    /// The requests of an abandoned replication stream block the next stream.
-    RequestsOutliveAnswers = "requests-outlive-answers",
     /// The simulation starts a server before its old tasks have released sled's file.
     StartBeforeRelease = "start-before-release",
     /// The simulation expects a server to keep running on a disk that fails.

@@ -13,7 +13,7 @@ use super::payload::{Addresses, Proposal};
 type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, u64>;
 type LogId = openraft::LogId<LeaderId>;
 type Membership = openraft::Membership<u64, Addresses>;
-type Payload = openraft::EntryPayload<Proposal, u64, Addresses>;
+type Payload = openraft::EntryPayload<Proposal, Membership>;
 
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq)]
@@ -44,10 +44,6 @@ impl RaftEntry for Entry {
 
     fn log_id_parts(&self) -> (&LeaderId, u64) {
         (&self.log_id.leader_id, self.log_id.index)
-    }
-
-    fn set_log_id(&mut self, new: LogId) {
-        self.log_id = new;
     }
 
     fn get_membership(&self) -> Option<Membership> {

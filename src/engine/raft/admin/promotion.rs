@@ -35,5 +35,9 @@ pub async fn promote_restored(administrator: Administrator) {
 
 fn marked_learners(administrator: &Administrator) -> Vec<u64> {
     let members = membership(&administrator.raft);
-    members.membership().learner_ids().filter(|id| members.get_node(id).is_some_and(|node| node.promote)).collect()
+    members
+        .membership()
+        .non_write_voter_ids()
+        .filter(|id| members.get_node(id).is_some_and(|node| node.promote))
+        .collect()
 }

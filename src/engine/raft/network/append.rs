@@ -21,7 +21,7 @@ use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use prost::Message as _;
 use ringfence_proto::peer as pb;
-use tokio::{sync::oneshot, time::Sleep};
+use tokio::time::Sleep;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
@@ -78,8 +78,6 @@ where
         sent.add(bytes);
         message
     });
-    let (requests_guard, given_up) = oneshot::channel();
-    let messages = until(given_up, messages);
     #[cfg(madsim)]
     let messages = in_order("stream", sender.to, messages);
     let opening = transport.carry(messages);
@@ -87,14 +85,7 @@ where
         Ok(opened) => opened?,
         Err(_) => return Err(Status::deadline_exceeded("opening the replication stream timed out")),
     };
-    let answers = Answers {
-        answers,
-        in_flight,
-        purged,
-        reply_timeout,
-        deadline_timer: deadline_timer(reply_timeout),
-        _requests_guard: requests_guard,
-    };
+    let answers = Answers { answers, in_flight, purged, reply_timeout, deadline_timer: deadline_timer(reply_timeout) };
     Ok(futures::stream::unfold(Some(answers), |answers| async move {
         let mut answers = answers?;
         match answers.next().await? {
@@ -111,31 +102,6 @@ fn until_purged<S: Stream + Unpin>(mut requests: S, purged: Arc<AtomicBool>) -> 
         let next = NEXT_ENTRY_PURGED.sync_scope(purged.clone(), || requests.poll_next_unpin(context));
         if purged.load(Ordering::Acquire) { Poll::Ready(None) } else { next }
     })
-}
-
-/// Forwards `messages` until the sender of `given_up` is dropped. The returned stream then ends,
-/// and `messages` is dropped immediately.
-///
-/// This is needed because a transport may keep a call's request stream alive after the caller has
-/// stopped reading responses. While that stream waits for its next request, openraft holds a lock.
-/// A new stream to the same member needs that lock, so the member would never get another entry
-/// (openraft issue 1828).
-pub fn until<T: Send + 'static>(
-    given_up: oneshot::Receiver<()>,
-    messages: impl Stream<Item = T> + Send + Unpin + 'static,
-) -> impl Stream<Item = T> + Send + Unpin + 'static {
-    let messages = futures::stream::unfold((given_up, messages), |(mut given_up, mut messages)| async move {
-        tokio::select! {
-            biased;
-            _ = &mut given_up => {
-                #[cfg(madsim)]
-                ringfence_probes::plant!(RequestsOutliveAnswers => std::future::pending::<()>().await);
-                None
-            }
-            message = messages.next() => Some((message?, (given_up, messages))),
-        }
-    });
-    Box::pin(messages)
 }
 
 /// In simulation, may delay messages or end the stream early, but never reorders messages.
@@ -193,9 +159,6 @@ struct Answers {
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,
     deadline_timer: Pin<Box<Sleep>>,
-    /// Dropping this sender ends the request stream. It is stored here so that it is dropped
-    /// together with the response stream.
-    _requests_guard: oneshot::Sender<()>,
 }
 
 impl Answers {

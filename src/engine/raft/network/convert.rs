@@ -1,15 +1,14 @@
 //! Converts between peer messages and openraft's types.
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderResponse, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderResponse, VoteResponse,
 };
 use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligibility, Ineligible, Member};
 use ringfence_proto::{peer as pb, storage};
 
 use crate::{
     codec::{DecodeError, log_id_from, log_id_to, record_from, record_to, vote_from, vote_to},
-    types::{LogEntry, TypeConfig},
+    types::{LogEntry, LogId, TypeConfig},
 };
 
 /// Encodes an `AppendEntries` request.
@@ -44,41 +43,44 @@ pub fn append_request_from(message: pb::AppendRequest) -> Result<AppendEntriesRe
     })
 }
 
-/// Encodes an `AppendEntries` response.
-pub fn append_response_to(response: &AppendEntriesResponse<TypeConfig>) -> pb::AppendResponse {
-    use pb::append_response::Result as Message;
-    let result = match response {
-        AppendEntriesResponse::Success => Message::Success(storage::Blank {}),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            Message::Partial(pb::Partial { last: last.as_ref().map(log_id_to) })
-        }
-        AppendEntriesResponse::Conflict => Message::Conflict(storage::LogId::default()),
-        AppendEntriesResponse::HigherVote(vote) => Message::HigherVote(vote_to(vote)),
-    };
-    pb::AppendResponse { result: Some(result) }
+/// Returns the last entry that a follower has once it has accepted the request.
+pub fn last_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
-/// Decodes an `AppendEntries` response.
+/// The answer to a single request that the follower has accepted whole.
+pub fn accepted() -> pb::AppendResponse {
+    pb::AppendResponse { result: Some(pb::append_response::Result::Success(storage::Blank {})) }
+}
+
+/// Decodes the answer to a single request. Unlike a stream's answer, it may name no entry.
 ///
 /// # Errors
-/// If the message has no result.
-pub fn append_response_from(message: &pb::AppendResponse) -> Result<AppendEntriesResponse<TypeConfig>, DecodeError> {
+/// If the message has no result, or refuses a request that begins the log.
+pub fn append_response_from(
+    message: &pb::AppendResponse,
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use pb::append_response::Result as Message;
-    Ok(match message.result.as_ref().ok_or(DecodeError::Missing("answer to entries"))? {
-        Message::Success(_) => AppendEntriesResponse::Success,
-        Message::Partial(partial) => AppendEntriesResponse::PartialSuccess(partial.last.as_ref().map(log_id_from)),
-        Message::Conflict(_) => AppendEntriesResponse::Conflict,
-        Message::HigherVote(vote) => AppendEntriesResponse::HigherVote(vote_from(Some(vote))?),
-    })
+    match message.result {
+        Some(Message::Success(_)) => Ok(Ok(last_of(request))),
+        Some(Message::Conflict(_)) => Ok(conflict(request.prev_log_id.ok_or(DecodeError::Missing("refused entry"))?)),
+        _ => stream_response_from(message),
+    }
+}
+
+/// The peer protocol carries no hint about the follower's log.
+pub fn conflict(log_id: LogId) -> AppendResult<TypeConfig> {
+    Err(AppendError::Conflict { log_id, hint: None })
 }
 
 /// Encodes a response on the replication stream.
-pub fn stream_response_to(response: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub fn stream_response_to(response: &AppendResult<TypeConfig>) -> pb::AppendResponse {
     use pb::append_response::Result as Message;
     let result = match response {
         Ok(last) => Message::Partial(pb::Partial { last: last.as_ref().map(log_id_to) }),
-        Err(StreamAppendError::Conflict(at)) => Message::Conflict(log_id_to(at)),
-        Err(StreamAppendError::HigherVote(vote)) => Message::HigherVote(vote_to(vote)),
+        Err(AppendError::Conflict { log_id, .. }) => Message::Conflict(log_id_to(log_id)),
+        Err(AppendError::HigherVote(vote)) => Message::HigherVote(vote_to(vote)),
     };
     pb::AppendResponse { result: Some(result) }
 }
@@ -87,12 +89,12 @@ pub fn stream_response_to(response: &StreamAppendResult<TypeConfig>) -> pb::Appe
 ///
 /// # Errors
 /// If the message has no result, or reports success without a log id.
-pub fn stream_response_from(message: &pb::AppendResponse) -> Result<StreamAppendResult<TypeConfig>, DecodeError> {
+pub fn stream_response_from(message: &pb::AppendResponse) -> Result<AppendResult<TypeConfig>, DecodeError> {
     use pb::append_response::Result as Message;
     Ok(match message.result.as_ref().ok_or(DecodeError::Missing("answer to entries"))? {
         Message::Partial(partial) => Ok(partial.last.as_ref().map(log_id_from)),
-        Message::Conflict(at) => Err(StreamAppendError::Conflict(log_id_from(at))),
-        Message::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote_from(Some(vote))?)),
+        Message::Conflict(at) => conflict(log_id_from(at)),
+        Message::HigherVote(vote) => Err(AppendError::HigherVote(vote_from(Some(vote))?)),
         Message::Success(_) => return Err(DecodeError::Missing("place in the answer to entries")),
     })
 }
@@ -286,7 +288,7 @@ pub fn not_leader_from(message: &pb::NotLeader) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{LeaderId, LogId, Payload, Vote};
+    use crate::types::{LeaderId, Payload, Vote};
 
     fn entry(index: u64) -> LogEntry {
         LogEntry { log_id: LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index }, payload: Payload::Blank }

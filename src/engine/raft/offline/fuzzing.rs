@@ -32,8 +32,7 @@ pub fn peer_messages(bytes: &[u8]) {
     let Some((kind, bytes)) = bytes.split_first() else { return };
     match kind % 8 {
         0 => drop(read(bytes).map(convert::append_request_from)),
-        1 => drop(read(bytes).map(|message| convert::append_response_from(&message))),
-        2 => drop(read(bytes).map(|message| convert::stream_response_from(&message))),
+        1 | 2 => drop(read(bytes).map(|message| convert::stream_response_from(&message))),
         3 => drop(read(bytes).map(|message| convert::vote_response_from(&message))),
         4 => drop(read(bytes).map(convert::transfer_response_from)),
         5 => drop(read(bytes).map(convert::admin_response_from)),

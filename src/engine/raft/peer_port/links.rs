@@ -13,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::service::PeerService;
 use crate::network::link::{SILENCE_MAX, asks::answering, end, frames};
-use crate::{network::append::until, runtime::Runtime};
+use crate::runtime::Runtime;
 
 /// Serves the incoming connections that are links, and returns the other connections for the gRPC
 /// server. Dropping the returned stream closes the links.
@@ -54,8 +54,8 @@ async fn serve_log(wire: impl Wire + 'static, service: Arc<PeerService>) {
     let requests = FramedRead::new(reading, frames::<pb::LinkAnswer, pb::AppendRequest>());
     // End the stream of requests when the stream of answers is dropped. This must be explicit,
     // because openraft drives the two streams in separate tasks.
-    let (_answering, given_up) = oneshot::channel();
-    let answers = service.answers_to(until(given_up, requests.err_into::<tonic::Status>())).map(|answer| {
+    let (_answering, given_up) = oneshot::channel::<()>();
+    let answers = service.answers_to(requests.err_into::<tonic::Status>().take_until(given_up)).map(|answer| {
         use pb::link_answer::Answer;
         let answer = answer.map_or_else(|status| Answer::End(end(&status)), Answer::Response);
         Ok(pb::LinkAnswer { answer: Some(answer) })

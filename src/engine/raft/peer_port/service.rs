@@ -4,7 +4,7 @@ use std::{io, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt};
 use openraft::{
-    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, AppendResult, TransferLeaderRequest, VoteRequest},
     type_config::alias::SnapshotOf,
 };
 use openraft_rt::WatchReceiver;
@@ -79,7 +79,7 @@ impl PeerService {
     async fn append_entries(
         &self,
         mut request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, Status> {
+    ) -> Result<AppendResult<TypeConfig>, Status> {
         let committed = self.raft.data_metrics().borrow_watched().local_committed;
         self.admission.foreign_history.check(&mut request, committed)?;
         self.raft.append_entries(request).await.map_err(unavailable)
@@ -111,7 +111,7 @@ impl PeerService {
     async fn install(&self, vote: Vote, snapshot: Snapshot) -> Result<Vote, Status> {
         let last = snapshot.meta.last_log_id;
         let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
-        if self.append_entries(heartbeat).await? == AppendEntriesResponse::Success {
+        if self.append_entries(heartbeat).await?.is_ok() {
             return Ok(vote);
         }
         Ok(self.raft.install_full_snapshot(vote, snapshot).await.map_err(unavailable)?.vote)
@@ -192,13 +192,16 @@ impl pb::peer_server::Peer for PeerService {
         self.admission.check(message.sender.as_ref())?;
         self.participation.expect_follows(message.sender.as_ref())?;
         if message.confirms_read && self.log.vote().is_some_and(|own| message.vote == Some(codec::vote_to(&own))) {
-            return Ok(Response::new(convert::append_response_to(&AppendEntriesResponse::Success)));
+            return Ok(Response::new(convert::accepted()));
         }
         message.sender.inspect(|sender| self.heard.note(sender.node));
         expect_space(!self.free_space.is_full() || message.records.is_empty())?;
         let request = convert::append_request_from(message).map_err(|error| invalid(&error))?;
-        let answer = self.append_entries(request).await?;
-        Ok(Response::new(convert::append_response_to(&answer)))
+        let last = convert::last_of(&request);
+        Ok(Response::new(match self.append_entries(request).await? {
+            Ok(reached) if reached == last => convert::accepted(),
+            answer => convert::stream_response_to(&answer),
+        }))
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
@@ -221,7 +224,9 @@ impl pb::peer_server::Peer for PeerService {
             )));
         }
         let mut request = VoteRequest::<TypeConfig>::new(vote, last);
-        request.leadership_transfer = message.leadership_transfer;
+        // The message doesn't say which leader hands over. No read relies on a leader's lease, so a
+        // transfer may override that of whichever leader this member follows.
+        request.leadership_transfer_from = self.log.vote().filter(|_| message.leadership_transfer);
         let answer = if message.pre { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
         #[cfg(madsim)]
         match &answer {

@@ -12,8 +12,8 @@ use openraft::{
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2, stream_append_sequential},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     type_config::alias::SnapshotOf,
 };
@@ -36,7 +36,7 @@ use crate::{
     alarms::{Alarms, alarm},
     codec,
     membership::participation::{Participation, Stage, stage_of},
-    runtime::{Runtime, without_outer_timeout},
+    runtime::Runtime,
     storage::{
         disk_records::DiskRecords,
         snapshots::{SnapshotFile, Snapshots},
@@ -144,10 +144,12 @@ impl Link {
 
     /// Raises an alarm if the member's answer shows that it lacks an entry that it acknowledged
     /// earlier.
-    fn note_answer(&self, answer: &StreamAppendResult<TypeConfig>) {
+    fn note_answer(&self, answer: &AppendResult<TypeConfig>) {
         match answer {
             Ok(Some(last)) => drop(self.acknowledged.fetch_max(last.index + 1, Ordering::Relaxed)),
-            Err(StreamAppendError::Conflict(at)) if at.index < self.acknowledged.swap(0, Ordering::Relaxed) => {
+            Err(AppendError::Conflict { log_id, .. })
+                if log_id.index < self.acknowledged.swap(0, Ordering::Relaxed) =>
+            {
                 self.report_reversion();
             }
             _ => {}
@@ -187,7 +189,7 @@ impl Link {
         call: impl Future<Output = Result<tonic::Response<T>, Status>> + Send,
     ) -> Result<T, RpcError> {
         let timeout = option.soft_ttl() + self.network.reply_timeout * 2;
-        self.record_attempt(without_outer_timeout(within(timeout, call)).await)
+        self.record_attempt(within(timeout, call).await)
     }
 
     /// Sends a snapshot that openraft asks for, and returns the member's vote.
@@ -236,10 +238,7 @@ impl Link {
         Ok(true)
     }
 
-    async fn probe(
-        &mut self,
-        probe: &AppendEntriesRequest<TypeConfig>,
-    ) -> Result<StreamAppendResult<TypeConfig>, RpcError> {
+    async fn probe(&mut self, probe: &AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
         let Network { pool, reply_timeout, .. } = &self.network;
         let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
         let answer = self.search.probe(&follower, probe).await;
@@ -295,7 +294,7 @@ impl Link {
             sender: self.sender(),
             vote: Some(codec::vote_to(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(codec::log_id_to),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             pre,
             disks: self.network.disks.all(),
         };
@@ -321,7 +320,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
         self.expect_may_send().await.map_err(|status| rpc_error(&status))?;
         // If the retry limiter refuses a heartbeat, fail instead of waiting: the next heartbeat
         // comes soon.
@@ -333,16 +332,17 @@ impl RaftNetworkV2<TypeConfig> for Link {
         let pool = self.network.pool.clone();
         let (target, address, timeout) =
             (self.target, self.address.clone(), option.soft_ttl() + self.network.reply_timeout);
+        let entry = rpc.prev_log_id;
         let call = Box::pin(async move {
             let answer = within(timeout, ask!("append", target, client.append(request))).await;
-            let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?);
+            let answer = convert::append_response_from(&pool.record_attempt(target, &address, answer)?, &rpc);
             answer.map_err(|error| Status::internal(error.to_string()))
         });
-        let answer = self.heartbeats.send(rpc.prev_log_id, option.soft_ttl(), call).await;
+        let answer = self.heartbeats.send(entry, option.soft_ttl(), call).await;
         let answer = answer.map_err(|status| rpc_error(&status))?;
         // A heartbeat refers to an entry that the member has acknowledged, so a conflict means that
         // the member has lost that entry.
-        if answer == AppendEntriesResponse::Conflict {
+        if matches!(answer, Err(AppendError::Conflict { .. })) {
             self.report_reversion();
         }
         Ok(answer)
@@ -352,7 +352,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<TypeConfig>, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -402,7 +402,7 @@ impl RaftNetworkV2<TypeConfig> for Link {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        without_outer_timeout(self.ask_pre_vote(&rpc, &option)).await
+        self.ask_pre_vote(&rpc, &option).await
     }
 
     async fn full_snapshot(

@@ -1,9 +1,9 @@
-//! Lets a heartbeat's answer count although it takes longer than the heartbeat's interval.
+//! Keeps heartbeats going at their interval, although their answers take longer.
 //!
-//! openraft sends a member one heartbeat at a time, and drops it after one interval. Here a slow
-//! heartbeat goes on in the background, and its answer stands in for that of a later one. So
-//! openraft learns when the member was last heard, at any distance. No read relies on that time:
-//! [`crate::network::confirmations`] asks the voters itself.
+//! openraft sends a member no heartbeat until the previous one has ended. A lost one would silence
+//! the leader until its timeout, and distant members' answers would be too old for its lease. Here a
+//! slow heartbeat goes on in the background, and its answer stands in for that of a later one. No
+//! read relies on that: [`crate::network::confirmations`] asks the voters itself.
 
 use std::{
     sync::Arc,
@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendError, AppendResult};
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
 use tonic::Status;
@@ -21,7 +21,7 @@ use crate::{
     types::{LogId, TypeConfig},
 };
 
-type Answer = AppendEntriesResponse<TypeConfig>;
+type Answer = AppendResult<TypeConfig>;
 
 /// One leader's heartbeats to one member.
 #[derive(Default)]
@@ -64,7 +64,7 @@ impl Heartbeats {
             }
         });
         // openraft takes a conflict to be about this heartbeat's entry.
-        let fits = |late: &Late| late.answer != Answer::Conflict || late.entry == entry;
+        let fits = |late: &Late| !matches!(late.answer, Err(AppendError::Conflict { .. })) || late.entry == entry;
         let is_new = |late: &Late| began.saturating_duration_since(late.arrived) < wait * 2;
         self.late.lock().take().filter(fits).filter(is_new).map(|late| late.answer).ok_or_else(unanswered)
     }

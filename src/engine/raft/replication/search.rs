@@ -1,11 +1,11 @@
 //! Shortens a new leader's search for the end of a follower's log.
 //!
-//! openraft bisects the whole log, and opens a stream for each probe. At a distance, that takes
-//! longer than a lease. Here the probes are calls on a connection that is open already. The first
+//! If a follower lacks the leader's last entry, openraft bisects the whole log, and opens a stream
+//! for each probe. At a distance, that takes longer than a lease. Here the probes are calls on a connection that is open already. The first
 //! call asks whether the follower has the last committed entry. If so, the probes below that entry
 //! need no call. Their answers concern only committed entries, so they can't commit anything.
 
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft_rt::AsyncRuntime;
 use prost::Message as _;
 use tonic::Status;
@@ -17,7 +17,7 @@ use crate::{
 };
 
 type Request = AppendEntriesRequest<TypeConfig>;
-type Answer = Result<StreamAppendResult<TypeConfig>, Status>;
+type Answer = Result<AppendResult<TypeConfig>, Status>;
 
 /// The state of one leader's search at one follower.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Search {
     /// If a call fails. The search then forgets what it knew.
     pub async fn probe(&mut self, follower: &Forwarder<'_>, probe: &Request) -> Answer {
         let Request { vote, leader_commit, .. } = *probe;
-        let last = last_of(probe);
+        let last = convert::last_of(probe);
         let is_own = last.is_some_and(|last| last.leader_id.term == vote.leader_id.term);
         let is_skippable = !is_own && !probe.entries.is_empty();
         let known = match std::mem::replace(self, Self::Begins) {
@@ -58,10 +58,6 @@ impl Search {
     }
 }
 
-fn last_of(request: &Request) -> Option<LogId> {
-    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
-}
-
 impl Forwarder<'_> {
     async fn append(&self, request: &Request) -> Answer {
         let message = convert::append_request_to(request, Some(self.pool.sender(self.to)));
@@ -72,15 +68,6 @@ impl Forwarder<'_> {
         let answer = Runtime::timeout(self.deadline + transfer_time(bytes), call).await;
         let answer = answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         let answer = self.pool.record_attempt(self.to, self.address, answer)?.into_inner();
-        Ok(match convert::append_response_from(&answer).map_err(|error| Status::internal(error.to_string()))? {
-            AppendEntriesResponse::Success => Ok(last_of(request)),
-            AppendEntriesResponse::PartialSuccess(last) => Ok(last),
-            AppendEntriesResponse::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote)),
-            AppendEntriesResponse::Conflict => {
-                let entry =
-                    request.prev_log_id.ok_or_else(|| Status::internal("the member refuses the log's start"))?;
-                Err(StreamAppendError::Conflict(entry))
-            }
-        })
+        convert::append_response_from(&answer, request).map_err(|error| Status::internal(error.to_string()))
     }
 }

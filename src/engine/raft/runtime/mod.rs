@@ -12,7 +12,6 @@ pub mod bulky;
 pub mod channel;
 
 use std::{
-    cell::Cell,
     convert::Infallible,
     future::Future,
     io,
@@ -48,30 +47,11 @@ impl<F: Future> Future for Timeout<F> {
     type Output = Result<F::Output, Elapsed>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        HAS_OWN_TIMEOUT.set(false);
-        let polled = self.future.as_mut().poll(cx);
-        if HAS_OWN_TIMEOUT.take() || polled.is_ready() {
-            return polled.map(Ok);
+        if let Poll::Ready(output) = self.future.as_mut().poll(cx) {
+            return Poll::Ready(Ok(output));
         }
         self.sleep.as_mut().poll(cx).map(|()| Err(Elapsed))
     }
-}
-
-thread_local! {
-    /// Tells a [`Timeout`] that the future that it has just polled keeps its own deadline.
-    static HAS_OWN_TIMEOUT: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Exempts `future` from the nearest [`Timeout`] around it. openraft has no setting for the timeout
-/// that it puts around a vote request.
-pub async fn without_outer_timeout<F: Future>(future: F) -> F::Output {
-    let mut future = std::pin::pin!(future);
-    std::future::poll_fn(|cx| {
-        let polled = future.as_mut().poll(cx);
-        HAS_OWN_TIMEOUT.set(polled.is_pending());
-        polled
-    })
-    .await
 }
 
 impl AsyncRuntime for Runtime {

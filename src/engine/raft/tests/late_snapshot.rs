@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use openraft::{
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    raft::AppendEntriesRequest,
 };
 use ringfence_consensus::Membership as _;
 use ringfence_replica::Replica;
@@ -47,7 +47,7 @@ impl Leader {
             leader_commit: Some(at(term, committed)),
         };
         let answer = self.log.append_entries(request, RPCOption::new(PATIENCE)).await.unwrap();
-        assert_eq!(answer, AppendEntriesResponse::Success);
+        assert_eq!(answer, Ok(Some(at(term, last))));
     }
 
     async fn send_snapshot(&mut self, term: u64, last: u64) {
