@@ -9,6 +9,7 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -17,6 +18,8 @@ import ringfence.RingfenceException.Kind;
 /** Retries calls, and owns the client's threads. */
 final class Calls {
   private static final Logger LOG = LoggerFactory.getLogger(Calls.class);
+
+  private static final long RESTART_PAUSE_MS = 200;
 
   /** One try. It throws {@link StatusRuntimeException}; its limit ends with its route. */
   interface Attempt<T> {
@@ -40,10 +43,10 @@ final class Calls {
   private final TokenFile token;
   private final ExecutorService tasks = Executors.newCachedThreadPool(job -> daemon("task", job));
 
-  /** Renews and expires leases. It never blocks, and runs none of the program's code. */
+  /** Repeats calls and resumes streams. It never blocks, and runs none of the program's code. */
   private final ScheduledThreadPoolExecutor timer =
       new ScheduledThreadPoolExecutor(
-          1, job -> daemon("leases", job), new ThreadPoolExecutor.DiscardPolicy());
+          1, job -> daemon("timer", job), new ThreadPoolExecutor.DiscardPolicy());
 
   final Turnstile resumes = new Turnstile(timer);
 
@@ -53,7 +56,7 @@ final class Calls {
     this.timeout = timeout;
     this.isTimeoutFirm = isTimeoutFirm;
     timer.setRemoveOnCancelPolicy(true);
-    spawn(router::run);
+    spawn(() -> router.run(this));
   }
 
   static Thread daemon(String name, Runnable job) {
@@ -62,13 +65,22 @@ final class Calls {
     return thread;
   }
 
+  /** Runs the task, and starts it again after any failure, even an {@link OutOfMemoryError}. */
   void spawn(Task task) {
     tasks.execute(
         () -> {
-          try {
-            task.run();
-          } catch (InterruptedException stopped) {
-            LOG.trace("a task ended with its client");
+          for (Throwable failure = null; !tasks.isShutdown(); ) {
+            try {
+              if (failure != null) {
+                Thread.sleep(RESTART_PAUSE_MS);
+                LOG.error("a task of the client failed, and starts again", failure);
+              }
+              task.run();
+              return;
+            } catch (Throwable error) {
+              // The heap may be full, so this allocates nothing.
+              failure = error;
+            }
           }
         });
   }
@@ -82,6 +94,7 @@ final class Calls {
     tasks.shutdownNow();
     try {
       tasks.awaitTermination(TimeUnit.NANOSECONDS.convert(timeout), TimeUnit.NANOSECONDS);
+      router.close();
     } catch (InterruptedException interrupt) {
       Thread.currentThread().interrupt();
     }
@@ -99,7 +112,19 @@ final class Calls {
 
   /** Makes a request that is safe to repeat. */
   <Q, A> A call(Limit limit, Rpc<Q, A> rpc, Q request) throws InterruptedException {
-    return retry(limit, (route, bound) -> route.call(rpc, request, bound));
+    return retryBriefly(limit, (route, bound) -> route.call(rpc, request, bound));
+  }
+
+  /** Like {@link #retry}, for requests that don't wait. It gives up attempts that may be stuck. */
+  <T> T retryBriefly(Limit limit, Attempt<T> attempt) throws InterruptedException {
+    var tries = new AtomicInteger();
+    return retry(
+        limit,
+        (route, bound) -> {
+          Duration patience = Route.patience(tries.getAndIncrement());
+          return attempt.run(
+              route, route.isDirect() ? bound : bound.cutAfter(patience, route::mayHideHang));
+        });
   }
 
   /** Repeats the attempt until it succeeds, the cluster refuses it, or the limit is over. */
@@ -120,7 +145,7 @@ final class Calls {
             throw failure.toException();
           }
           if (!bound.isOver()) {
-            problem = route.address() + ": " + failure.message();
+            problem = route.link() + ": " + failure.message();
             failures = young.isOver() ? 0 : failures + 1;
             router.doubt();
             bound.atMost(Limit.backoff(failures)).sleep();
@@ -149,13 +174,25 @@ final class Calls {
         Kind.UNAVAILABLE, "the cluster is unavailable: " + (trouble.isEmpty() ? problem : trouble));
   }
 
-  /** Like {@link #retry}, but without a thread. It fails with the last gRPC error. */
+  /** Like {@link #retryBriefly}, but without a thread. It fails with the last gRPC error. */
   <T> CompletableFuture<T> retryAsync(Limit limit, Function<Route, CompletableFuture<T>> attempt) {
     var result = new CompletableFuture<T>();
     router.openCalls.incrementAndGet();
     result.whenComplete((value, error) -> router.openCalls.decrementAndGet());
     tryAsync(limit, attempt, result, 0);
     return result;
+  }
+
+  private void cutIfStuck(CompletableFuture<?> call, Route route, Duration patience) {
+    Runnable check =
+        () -> {
+          if (route.mayHideHang()) {
+            call.completeExceptionally(Failure.retry("no answer"));
+          } else if (!call.isDone()) {
+            cutIfStuck(call, route, Router.PING_INTERVAL);
+          }
+        };
+    after(patience.toNanos(), check);
   }
 
   private <T> void tryAsync(
@@ -169,6 +206,9 @@ final class Calls {
         route == null
             ? CompletableFuture.failedFuture(Failure.retry("no member answers"))
             : route.ending().bind(attempt.apply(route));
+    if (route != null && !route.isDirect()) {
+      cutIfStuck(call, route, Route.patience(failures));
+    }
     call.whenComplete(
         (value, error) -> {
           if (error == null) {

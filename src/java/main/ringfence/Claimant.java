@@ -10,7 +10,10 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import ringfence.RingfenceException.Kind;
 import ringfence.v1.Common.Claim;
+import ringfence.v1.Common.Consistency;
 import ringfence.v1.LockOuterClass.LockAcquireRequest;
+import ringfence.v1.LockOuterClass.LockAcquireResponse;
+import ringfence.v1.LockOuterClass.LockValidateRequest;
 import ringfence.v1.SessionOuterClass.SessionClaim;
 import ringfence.v1.SessionOuterClass.SessionOpenRequest;
 import ringfence.v1.SessionOuterClass.SessionOpenResponse;
@@ -21,23 +24,74 @@ final class Claimant {
   private static final SecureRandom IDS = new SecureRandom();
 
   /** An abandoned request stays open this long, in case it arrives late. */
-  private static final Duration LINGERING = Duration.ofSeconds(30);
+  static final Duration LINGERING = Duration.ofSeconds(30);
 
   /** An abandoned wait returns after this time, even if the withdrawal goes on. */
   private static final Duration WITHDRAWAL_WAIT = Duration.ofSeconds(1);
 
+  /**
+   * Behind a proxy, a waiter repeats its call this often. With {@link #LINGERING}, each call then
+   * ends before haproxy (50 s) or nginx (60 s) would cut it.
+   */
+  private static final Duration REPEAT = Duration.ofSeconds(12);
+
+  /** Behind a proxy that balances calls, a waiter asks this often whether it missed its grant. */
+  private static final Duration GRANT_CHECK = Duration.ofSeconds(2);
+
+  /** A candidate that the cluster has refused asks again after this time. */
+  static final Duration REFUSAL_PAUSE = Duration.ofSeconds(1);
+
   private final Ringfence client;
   private final SessionClaim wanted;
   private final Duration ttl;
+  private final Duration maxHold;
   private CompletableFuture<?> withdrawal = CompletableFuture.completedFuture(null);
-  private Session session;
+  private volatile Session session;
   private Route.History history;
   private long attempt;
+  private volatile RuntimeException refusal;
 
-  Claimant(Ringfence client, SessionClaim wanted, Duration ttl) {
+  Claimant(Ringfence client, SessionClaim wanted, Duration ttl, Duration maxHold) {
     this.client = client;
     this.wanted = wanted;
     this.ttl = ttl;
+    this.maxHold = maxHold;
+  }
+
+  /**
+   * Waits for a term. Once the cluster has accepted the candidate, a refusal only delays it: its
+   * login may be renewed in a moment.
+   */
+  Lock campaign(Limit limit, Lock.Use use) throws InterruptedException {
+    while (true) {
+      try {
+        return acquire(limit, limit, use).orElseThrow();
+      } catch (RingfenceException error) {
+        if (limit.isOver() || session == null) {
+          throw error;
+        }
+        report(error);
+        limit.atMost(REFUSAL_PAUSE).sleep();
+      }
+    }
+  }
+
+  /** Logs why the candidate can't lead, unless the reason is the same as before. */
+  void report(RuntimeException error) {
+    if (refusal == null || !error.toString().equals(refusal.toString())) {
+      String name = wanted.getName().toStringUtf8();
+      LOG.warn("the candidate for {} can't lead, and keeps trying: {}", name, error.toString());
+    }
+    refusal = error;
+  }
+
+  /** Returns the last reported refusal, or null if the claim was queued since. */
+  RuntimeException refusal() {
+    return refusal;
+  }
+
+  boolean wasAccepted() {
+    return session != null;
   }
 
   /** Returns nothing if others hold the lock until the deadline of {@code waiting}. */
@@ -65,13 +119,18 @@ final class Claimant {
   }
 
   private Lock queueOnce(Limit queuing, Limit waiting, Lock.Use use) throws InterruptedException {
-    Claim claim = client.calls.retry(queuing, this::enqueue);
+    Claim claim = client.calls.retryBriefly(queuing, this::enqueue);
     Lock lock = null;
     try {
       if (!claim.getOwner()) {
-        claim = client.calls.retry(waiting.and(session.ending), this::await);
+        long token = claim.getToken();
+        claim =
+            client.calls.retry(
+                waiting.and(session.ending), (route, limit) -> await(token, route, limit));
       }
       if (session.isAlive()) {
+        session.limit(maxHold);
+        client.sessions.plan(session.nanosLeft());
         lock = new Lock(client, session, claim, history, use);
       } else {
         String name = wanted.getName().toStringUtf8();
@@ -89,6 +148,7 @@ final class Claimant {
       }
     } finally {
       if (lock == null) {
+        session.isAbandoned = true;
         withdrawal = client.sessions.close(session);
       }
     }
@@ -98,7 +158,9 @@ final class Claimant {
   /** Makes one attempt to open a session with its claim. */
   private Claim enqueue(Route route, Limit limit) throws InterruptedException {
     // The last attempt may hold the lock, which this one would then find taken.
-    limit.get(withdrawal);
+    if (!limit.atMost(ttl).await(withdrawal) && limit.isOver()) {
+      throw Failure.retry("no answer");
+    }
     Sessions sessions = client.sessions;
     long id = 1L << 62 | IDS.nextLong() >>> 2;
     var request =
@@ -117,6 +179,7 @@ final class Claimant {
       session = sessions.add(id, ttl, sent);
       history = route.history();
       attempt = 0;
+      refusal = null;
       return answer.getClaim();
     } catch (InterruptedException | StatusRuntimeException error) {
       if (linger(call)) {
@@ -128,7 +191,47 @@ final class Claimant {
     }
   }
 
-  private Claim await(Route route, Limit limit) throws InterruptedException {
+  private Claim await(long token, Route route, Limit limit) throws InterruptedException {
+    while (true) {
+      CompletableFuture<LockAcquireResponse> call = ask(route);
+      try {
+        if (route.isDirect() || !needsRepeat(call, token, route, limit)) {
+          return limit.get(call).getClaim();
+        }
+      } finally {
+        // Cancelling the call before the next one arrives would cost the claim its place.
+        linger(call);
+      }
+    }
+  }
+
+  /** Waits for the call, and returns true as soon as a proxy may cut it or has misdirected it. */
+  private boolean needsRepeat(CompletableFuture<?> call, long token, Route route, Limit limit)
+      throws InterruptedException {
+    Limit age = Limit.of(REPEAT);
+    while (!limit.atMost(GRANT_CHECK).await(call) && !limit.isOver()) {
+      if (age.isOver() || route.link().host.isBalanced && !stillWaits(token, route, limit)) {
+        return !call.isDone() && !limit.isOver();
+      }
+    }
+    return false;
+  }
+
+  private boolean stillWaits(long token, Route route, Limit limit) throws InterruptedException {
+    var request =
+        LockValidateRequest.newBuilder()
+            .setName(wanted.getName())
+            .setToken(token)
+            .setConsistency(Consistency.CONSISTENCY_STALE)
+            .build();
+    try {
+      return !route.call(Rpc.VALIDATE, request, limit.atMost(Router.PING_INTERVAL)).getOwner();
+    } catch (StatusRuntimeException error) {
+      return !Failure.of(error).isTransient();
+    }
+  }
+
+  private CompletableFuture<LockAcquireResponse> ask(Route route) {
     var request =
         LockAcquireRequest.newBuilder()
             .setName(wanted.getName())
@@ -139,14 +242,8 @@ final class Claimant {
             .setAttempt(++attempt)
             .setQueued(true)
             .build();
-    var call = session.ending.bind(route.send(Rpc.ACQUIRE, request));
     history = route.history();
-    try {
-      return limit.get(call).getClaim();
-    } finally {
-      // Cancelling the call before the next one arrives would cost the claim its place.
-      linger(call);
-    }
+    return session.ending.bind(route.send(Rpc.ACQUIRE, request));
   }
 
   /** Cancels a call later, and returns whether it is still open. */

@@ -32,9 +32,14 @@ public final class Election {
     return new Election(calls, name, request.withTtl(ttl));
   }
 
+  /** Ends each term this long after it began; see {@link LockRequest#withMaxHold}. */
+  public Election withMaxHold(Duration limit) {
+    return new Election(calls, name, request.withMaxHold(limit));
+  }
+
   /** Returns a candidate that campaigns in the background once it is started. */
   public LeaderLatch latch(String id) {
-    return new LeaderLatch(calls, this, request.withValue(id), id);
+    return new LeaderLatch(calls, this, request.withValue(id).claimant(), id);
   }
 
   /**
@@ -42,13 +47,15 @@ public final class Election {
    * return, logs its exception, and campaigns again, through any outage. If the work returns or
    * throws while it still leads, this method resigns and does the same.
    *
-   * @throws RingfenceException if the client closes, or the cluster refuses the candidate
+   * @throws RingfenceException if the client closes, or the cluster refuses the candidate's first
+   *     claim. Later refusals are logged, and the campaign goes on
    */
   public <E extends Exception> void lead(String id, Work<E> work) throws E, InterruptedException {
     Objects.requireNonNull(work, "work");
+    Claimant claimant = request.withValue(id).claimant();
     while (true) {
       LockLostException loss =
-          request.withValue(id).acquire(Limit.until(calls.open), Lock.Use.SCOPED).run(work);
+          claimant.campaign(Limit.until(calls.open), Lock.Use.SCOPED).run(work);
       if (loss == null) {
         return;
       }
@@ -95,6 +102,12 @@ public final class Election {
     @Override
     ElectionObserveRequest resume(Route route, Limit limit) {
       return ElectionObserveRequest.newBuilder().setName(name).build();
+    }
+
+    /** The stream has no heartbeat, but a new one begins with the current leader. */
+    @Override
+    boolean isStuck(Stream<ElectionObserveRequest, ElectionLeaderResponse> silent, Duration time) {
+      return silent.route.link().host.isBalanced && silent.isSilentFor(time.multipliedBy(2));
     }
 
     @Override

@@ -9,6 +9,7 @@ import java.util.concurrent.CompletableFuture;
 final class Ending {
   private final Set<Runnable> listeners = new HashSet<>();
   private volatile String cause;
+  private boolean isTelling;
 
   boolean isOver() {
     return cause != null;
@@ -18,19 +19,33 @@ final class Ending {
     return cause;
   }
 
-  /** Runs the listeners in this thread, and returns false if it had ended before. */
+  /**
+   * Runs the listeners in this thread, and returns false if it had ended before. If a listener
+   * fails, as on a full heap, the next call goes on with it.
+   */
   boolean end(String why) {
     List<Runnable> waiting;
+    boolean isFirst;
     synchronized (this) {
-      if (isOver()) {
+      isFirst = !isOver();
+      if (!isFirst && (isTelling || listeners.isEmpty())) {
         return false;
       }
-      cause = why;
       waiting = List.copyOf(listeners);
-      listeners.clear();
+      cause = isFirst ? why : cause;
+      isTelling = true;
     }
-    waiting.forEach(Runnable::run);
-    return true;
+    try {
+      for (Runnable listener : waiting) {
+        listener.run();
+        remove(listener);
+      }
+    } finally {
+      synchronized (this) {
+        isTelling = false;
+      }
+    }
+    return isFirst;
   }
 
   /** Adds a listener, which must not block. After the end, it runs at once. */

@@ -59,6 +59,14 @@ record Failure(Status.Code code, String reason, String message) {
     return message;
   }
 
+  /** Says why gRPC couldn't make a channel. */
+  static String diagnoseChannel(RuntimeException error) {
+    String text = String.valueOf(error.getMessage());
+    return text.matches("(?s).*(NameResolver|policy).*")
+        ? text + " (if you merged jars into one, also merge their files in META-INF/services)"
+        : text;
+  }
+
   boolean isTransient() {
     return code == Status.Code.UNAVAILABLE || reason.equals("OVERLOADED") || isAmbiguous();
   }

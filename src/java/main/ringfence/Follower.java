@@ -14,12 +14,16 @@ abstract class Follower<Q, A, T> implements Feed<T> {
   /** Even the shortest poll has time to take the messages that have arrived. */
   private static final Duration POLL_MIN = Duration.ofMillis(1);
 
+  /** Behind a proxy, a reader checks this often whether its stream has become silent. */
+  private static final Duration SILENCE_CHECK = Duration.ofMillis(250);
+
   final Queue<T> items = new ArrayDeque<>();
   private final Calls calls;
   private final Rpc<Q, A> rpc;
   private final Ending ending = new Ending();
   private volatile Stream<Q, A> stream;
   private boolean isStarted;
+  private int silences;
 
   Follower(Calls calls, Rpc<Q, A> rpc) {
     this.calls = calls;
@@ -31,8 +35,14 @@ abstract class Follower<Q, A, T> implements Feed<T> {
 
   abstract void handle(A message, Route route, Limit limit) throws InterruptedException;
 
+  /** Returns whether a stream that is silent should be opened again, to reach another member. */
+  abstract boolean isStuck(Stream<Q, A> silent, Duration patience);
+
   /** Waits for the first message. */
   Feed<T> start() throws InterruptedException {
+    // The router must also check the member between two polls.
+    calls.router.openCalls.incrementAndGet();
+    ending.add(calls.router.openCalls::decrementAndGet);
     try {
       readUntil(() -> isStarted, Limit.FOREVER);
     } finally {
@@ -89,13 +99,17 @@ abstract class Follower<Q, A, T> implements Feed<T> {
       }
     }
     try {
-      A message = stream.read(limit);
+      A message = stream.read(route.isDirect() ? limit : limit.atMost(SILENCE_CHECK));
       if (message != null) {
         handle(message, route, request(route));
         isStarted = true;
+        silences = 0;
+      } else if (isStuck(stream, Route.patience(silences))) {
+        silences++;
+        dropStream();
       }
-      return message != null;
-    } catch (RuntimeException | InterruptedException error) {
+      return message != null || !limit.isOver();
+    } catch (RuntimeException | InterruptedException | Error error) {
       dropStream();
       throw error;
     }

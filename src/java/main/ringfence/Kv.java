@@ -115,12 +115,12 @@ public final class Kv {
 
   private Limit limit() {
     checkFence();
-    return fence == null ? client.calls.transfer() : Limit.until(fence.ending);
+    return fence == null ? client.calls.transfer() : Limit.until(fence.session.ending);
   }
 
   private void checkFence() {
     if (fence != null) {
-      fence.check();
+      fence.checkWritable();
     }
   }
 

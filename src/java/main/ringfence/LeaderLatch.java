@@ -7,13 +7,15 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
-/** A candidate that campaigns until it is closed, also after each loss and through any outage. */
+/** A candidate that campaigns until it is closed, through any loss, outage or refusal. */
 public final class LeaderLatch implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(LeaderLatch.class);
 
@@ -28,21 +30,21 @@ public final class LeaderLatch implements AutoCloseable {
 
   private final Calls calls;
   private final Election election;
-  private final LockRequest request;
+  private final Claimant claimant;
   private final String id;
   private final List<Subscriber> subscribers = new CopyOnWriteArrayList<>();
   private final AtomicBoolean isStarted = new AtomicBoolean();
   private final Ending ending = new Ending();
   private final CompletableFuture<Void> resigned = new CompletableFuture<>();
-  private volatile Ending nextTerm = new Ending();
+  private volatile Ending changed = new Ending();
   private volatile Lock term;
-  private volatile RuntimeException refusal;
   private volatile Thread listening;
+  private boolean isToldToLead;
 
-  LeaderLatch(Calls calls, Election election, LockRequest request, String id) {
+  LeaderLatch(Calls calls, Election election, Claimant claimant, String id) {
     this.calls = calls;
     this.election = election;
-    this.request = request;
+    this.claimant = claimant;
     this.id = id;
   }
 
@@ -67,7 +69,8 @@ public final class LeaderLatch implements AutoCloseable {
   /**
    * Waits until this candidate leads, and returns the term.
    *
-   * @throws RingfenceException if the latch or its client closes, or the cluster refuses it
+   * @throws RingfenceException if the latch or its client closes, or if the cluster has refused all
+   *     of its claims so far. The latch keeps trying after a refusal
    */
   public Lock await() throws InterruptedException {
     Limit limit = Limit.until(ending, calls.open);
@@ -85,12 +88,13 @@ public final class LeaderLatch implements AutoCloseable {
       throw new IllegalStateException("call start() before await()");
     }
     while (true) {
-      Ending change = nextTerm;
+      Ending change = changed;
       Optional<Lock> current = getTerm();
+      RuntimeException refusal = claimant.refusal();
+      if (refusal != null && !claimant.wasAccepted() && getState() != State.CLOSED) {
+        throw refusal;
+      }
       if (current.isPresent() || limit.isOver()) {
-        if (refusal != null) {
-          throw refusal;
-        }
         return current;
       }
       limit.and(change).sleep();
@@ -102,7 +106,10 @@ public final class LeaderLatch implements AutoCloseable {
     addListener(listener, Runnable::run);
   }
 
-  /** Adds a listener that runs on the executor. The latch waits for each call. */
+  /**
+   * Adds a listener that runs on the executor. The latch waits for each call. If the executor
+   * rejects a call, or doesn't begin it within the TTL, the latch's own thread makes it.
+   */
   public void addListener(LeaderLatchListener listener, Executor executor) {
     subscribers.add(
         new Subscriber(
@@ -120,7 +127,12 @@ public final class LeaderLatch implements AutoCloseable {
     return id;
   }
 
-  /** Returns the stage. A refusal by the cluster closes the latch. */
+  /** Returns the refusal that keeps this candidate out of the election now, if there is one. */
+  public Optional<RuntimeException> getRefusal() {
+    return Optional.ofNullable(claimant.refusal());
+  }
+
+  /** Returns the stage. */
   public State getState() {
     if (ending.isOver() || calls.open.isOver()) {
       return State.CLOSED;
@@ -139,8 +151,8 @@ public final class LeaderLatch implements AutoCloseable {
   }
 
   /**
-   * Leaves the election. A leader first calls {@code notLeader}; stop any other work before. It
-   * waits at most the client's timeout.
+   * Leaves the election. A leader first calls {@code notLeader}, and its fenced writes work until
+   * that returns; stop any other work before. It waits at most the client's timeout.
    */
   @Override
   public void close() {
@@ -151,56 +163,107 @@ public final class LeaderLatch implements AutoCloseable {
     }
   }
 
+  /** Survives any failure, and the interrupts that listeners leave behind. */
   private void campaign() {
     Limit limit = Limit.until(ending, calls.open);
-    try {
-      while (!limit.isOver()) {
-        serve(request.acquire(limit, Lock.Use.MANUAL));
+    for (Throwable failure = null; failure != null || !limit.isOver(); ) {
+      try {
+        if (failure != null) {
+          recover(failure, limit);
+          failure = null;
+        } else {
+          term = claimant.campaign(limit, Lock.Use.MANUAL);
+          serve(term);
+        }
+      } catch (Throwable error) {
+        // The heap may be full, so this allocates nothing.
+        failure = error;
+        LockSupport.parkNanos(10_000_000);
       }
-    } catch (InterruptedException interrupt) {
-      LOG.error("the leader latch {} was interrupted, and has stopped", id);
-    } catch (RuntimeException error) {
-      if (!limit.isOver()) {
-        refusal = error;
-        LOG.error("the leader latch {} has stopped", id, error);
-      }
-    } finally {
-      ending.end("the latch is closed");
-      resigned.complete(null);
+    }
+    ending.end("the latch is closed");
+    resigned.complete(null);
+  }
+
+  private void recover(Throwable failure, Limit limit) throws InterruptedException {
+    if (term != null) {
+      resign(term);
+    }
+    if (!limit.isOver() && !(failure instanceof InterruptedException)) {
+      claimant.report(
+          failure instanceof RuntimeException known ? known : new IllegalStateException(failure));
+      announce();
+      limit.atMost(Claimant.REFUSAL_PAUSE).sleep();
     }
   }
 
+  private void announce() {
+    Ending change = changed;
+    changed = new Ending();
+    change.end("the latch has news");
+  }
+
   private void serve(Lock lock) {
-    term = lock;
-    Ending change = nextTerm;
-    nextTerm = new Ending();
-    change.end("a term has begun");
-    tell(LeaderLatchListener::isLeader);
+    announce();
+    isToldToLead = true;
+    tell(lock, LeaderLatchListener::isLeader);
     Limit.until(ending, lock.ending).awaitUninterruptibly(resigned);
+    resign(lock);
+  }
+
+  private void resign(Lock lock) {
     lock.retire();
-    tell(LeaderLatchListener::notLeader);
+    if (isToldToLead) {
+      tell(lock, LeaderLatchListener::notLeader);
+      isToldToLead = false;
+    }
     if (calls.open.isOver()) {
       // Work may still run until the program closes the latch.
       Limit.until(ending, lock.session.ending).awaitUninterruptibly(resigned);
     }
     LockLostException loss = lock.release();
+    term = null;
     if (loss != null && !calls.open.isOver()) {
       LOG.warn("a term of leadership ended: {}", loss.getMessage());
     }
   }
 
-  private void tell(Consumer<LeaderLatchListener> news) {
+  private void tell(Lock lock, Consumer<LeaderLatchListener> news) {
     for (Subscriber subscriber : subscribers) {
-      Runnable call =
+      var begun = new CompletableFuture<Void>();
+      var done = new Semaphore(0);
+      Runnable once =
           () -> {
-            listening = Thread.currentThread();
-            news.accept(subscriber.listener);
+            if (begun.complete(null)) {
+              try {
+                hear(subscriber.listener, news);
+              } finally {
+                done.release();
+              }
+            }
           };
       try {
-        CompletableFuture.runAsync(call, subscriber.executor).join();
-      } catch (RuntimeException error) {
-        LOG.error("a listener of the leader latch {} failed", id, error);
+        subscriber.executor.execute(once);
+        Limit.of(Duration.ofNanos(lock.session.ttlNanos)).awaitUninterruptibly(begun);
+      } catch (RuntimeException rejection) {
+        LOG.debug("an executor of the leader latch {} rejected a call", id, rejection);
       }
+      if (!begun.isDone()) {
+        LOG.warn("the leader latch {} calls a listener itself, because its executor didn't", id);
+        once.run();
+      }
+      done.acquireUninterruptibly();
+      Thread.interrupted();
+    }
+  }
+
+  private void hear(LeaderLatchListener listener, Consumer<LeaderLatchListener> news) {
+    listening = Thread.currentThread();
+    try {
+      news.accept(listener);
+    } catch (Throwable error) {
+      LOG.error("a listener of the leader latch {} failed", id, error);
+    } finally {
       listening = null;
     }
   }

@@ -52,6 +52,11 @@ record Limit(long deadline, List<Ending> endings, BooleanSupplier isExtended) {
     return new Limit(deadline, endings, condition);
   }
 
+  /** Returns a limit that also ends after this time, as soon as the condition holds. */
+  Limit cutAfter(Duration time, BooleanSupplier condition) {
+    return atMost(time).extendedWhile(() -> nanosLeft() > 0 && !condition.getAsBoolean());
+  }
+
   boolean isPastDeadline() {
     return deadline - System.nanoTime() <= 0;
   }

@@ -25,10 +25,12 @@ public final class Lock implements AutoCloseable {
   final Session session;
   final Claim claim;
   final Monitor.Bookmark watched;
+
+  /** Tells the work to stop. At a clean stop the session lasts longer, for the last writes. */
   final Ending ending = new Ending();
+
   private final Ringfence client;
   private final Use use;
-  private final Thread acquirer = Thread.currentThread();
   private final Runnable onClientClose = this::clientCloses;
   private final AtomicBoolean isFinished = new AtomicBoolean();
   private final AtomicBoolean isClosed = new AtomicBoolean();
@@ -122,7 +124,14 @@ public final class Lock implements AutoCloseable {
     return new LockLostException(name(), ending.cause());
   }
 
-  private boolean isLost() {
+  /** Like {@link #check}, but passes during a clean stop, while the claim is still there. */
+  void checkWritable() {
+    if (!session.isAlive()) {
+      check();
+    }
+  }
+
+  boolean isLost() {
     return !isHeld() && !RELEASED.equals(ending.cause());
   }
 
@@ -131,7 +140,7 @@ public final class Lock implements AutoCloseable {
     session.ending.end(REVOKED);
   }
 
-  /** Makes all checks fail, but keeps the claim until {@link #release}. */
+  /** Tells the work to stop, but keeps the claim and its fenced writes until {@link #release}. */
   void retire() {
     if (isHeld()) {
       ending.end(RELEASED);
@@ -143,8 +152,12 @@ public final class Lock implements AutoCloseable {
     if (isClosed.getAndSet(true)) {
       return null;
     }
-    retire();
-    CompletableFuture<Boolean> wasEmpty = finish(true);
+    CompletableFuture<Boolean> wasEmpty;
+    try {
+      retire();
+    } finally {
+      wasEmpty = finish(true);
+    }
     if (!Session.LEASE_OVER.equals(ending.cause())
         && !Limit.of(client.calls.timeout).awaitUninterruptibly(wasEmpty)) {
       LOG.warn("the released lock {} may stay until its TTL: the cluster doesn't answer", name());
@@ -157,13 +170,17 @@ public final class Lock implements AutoCloseable {
 
   /** Ends the lock's use of the client. */
   private CompletableFuture<Boolean> finish(boolean releases) {
+    session.isAbandoned = true;
     var wasEmpty = CompletableFuture.completedFuture(false);
     if (!isFinished.getAndSet(true)) {
-      client.calls.open.remove(onClientClose);
-      if (releases) {
-        wasEmpty = client.sessions.close(session);
+      try {
+        client.calls.open.remove(onClientClose);
+        if (releases) {
+          wasEmpty = client.sessions.close(session);
+        }
+      } finally {
+        client.leave();
       }
-      client.leave();
     }
     return wasEmpty;
   }
@@ -179,14 +196,14 @@ public final class Lock implements AutoCloseable {
 
   /** Runs the work and releases. Returns a loss, with the work's exception attached, or null. */
   <E extends Exception> LockLostException run(Work<E> work) throws E, InterruptedException {
-    var interrupter = new Interrupter();
-    ending.add(interrupter);
+    var interrupter = new Interrupter(this);
     try {
-      check();
+      interrupter.start();
       work.run(this);
+      interrupter.stop(null);
       return release();
     } catch (Exception error) {
-      boolean isOthersInterrupt = !interrupter.stop() && error instanceof InterruptedException;
+      boolean isOthersInterrupt = interrupter.stop(error);
       LockLostException loss = release();
       if (loss == null || isOthersInterrupt) {
         throw error;
@@ -194,30 +211,8 @@ public final class Lock implements AutoCloseable {
       loss.addSuppressed(error);
       return loss;
     } finally {
-      interrupter.stop();
+      interrupter.stop(null);
       release();
-    }
-  }
-
-  /** Interrupts the work at a loss, and makes sure that no interrupt outlives the work. */
-  private final class Interrupter implements Runnable {
-    private boolean isStopped;
-    private boolean hasFired;
-
-    @Override
-    public synchronized void run() {
-      if (!isStopped && !RELEASED.equals(ending.cause()) && !acquirer.isInterrupted()) {
-        hasFired = true;
-        acquirer.interrupt();
-      }
-    }
-
-    synchronized boolean stop() {
-      if (hasFired && !isStopped) {
-        Thread.interrupted();
-      }
-      isStopped = true;
-      return hasFired;
     }
   }
 }

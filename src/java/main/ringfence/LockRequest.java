@@ -3,7 +3,6 @@ package ringfence;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.TimeUnit;
 import ringfence.v1.Common.LockMode;
 import ringfence.v1.SessionOuterClass.SessionClaim;
 
@@ -15,20 +14,29 @@ public final class LockRequest {
   private final Ringfence client;
   private final SessionClaim claim;
   private final Duration ttl;
+  private final Duration maxHold;
 
-  LockRequest(Ringfence client, SessionClaim claim, Duration ttl) {
+  LockRequest(Ringfence client, SessionClaim claim, Duration ttl, Duration maxHold) {
     this.client = client;
     this.claim = claim;
     this.ttl = ttl;
+    this.maxHold = maxHold;
   }
 
   /** Sets how long the lock outlives a holder that dies; by default 10 seconds. */
   public LockRequest withTtl(Duration time) {
-    long millis = TimeUnit.MILLISECONDS.convert(Objects.requireNonNull(time, "the TTL"));
+    return new LockRequest(client, claim, Settings.checkTtl(time), maxHold);
+  }
+
+  /**
+   * Limits the hold, counted from the grant, so that a hung job can't keep the lock. At the limit
+   * the lock counts as lost and renewals stop, so the work has the rest of the TTL to end.
+   */
+  public LockRequest withMaxHold(Duration limit) {
     Settings.require(
-        millis >= 500 && millis <= Limit.FOREVER.toMillis(),
-        "the TTL must be from 500 ms to 100 years, not " + time);
-    return new LockRequest(client, claim, time);
+        Objects.requireNonNull(limit, "the longest hold").compareTo(Duration.ZERO) > 0,
+        "the longest hold must be positive, not " + limit);
+    return new LockRequest(client, claim, ttl, limit);
   }
 
   /** Shares the lock with other shared holders. */
@@ -55,7 +63,7 @@ public final class LockRequest {
   }
 
   private LockRequest with(SessionClaim.Builder changed) {
-    return new LockRequest(client, changed.build(), ttl);
+    return new LockRequest(client, changed.build(), ttl, maxHold);
   }
 
   /** Waits for the lock, through any outage. Close it even after a loss. */
@@ -63,13 +71,17 @@ public final class LockRequest {
     return acquire(Limit.until(client.calls.open), Lock.Use.MANUAL);
   }
 
-  Lock acquire(Limit limit, Lock.Use use) throws InterruptedException {
-    return new Claimant(client, claim, ttl).acquire(limit, limit, use).orElseThrow();
+  private Lock acquire(Limit limit, Lock.Use use) throws InterruptedException {
+    return claimant().acquire(limit, limit, use).orElseThrow();
+  }
+
+  Claimant claimant() {
+    return new Claimant(client, claim, ttl, maxHold);
   }
 
   /** Takes the lock if it is free now. */
   public Optional<Lock> tryAcquire() throws InterruptedException {
-    var claimant = new Claimant(client, claim.toBuilder().setOnlyIfFree(true).build(), ttl);
+    Claimant claimant = with(claim.toBuilder().setOnlyIfFree(true)).claimant();
     return claimant.acquire(
         client.calls.request(), Limit.until(client.calls.open), Lock.Use.MANUAL);
   }
@@ -83,7 +95,7 @@ public final class LockRequest {
     // Even the shortest wait has time for its first request, so that it gets a free lock.
     Duration least = client.calls.timeout.dividedBy(5);
     Limit queuing = wait.compareTo(least) > 0 ? waiting : Limit.of(least, client.calls.open);
-    return new Claimant(client, claim, ttl).acquire(queuing, waiting, Lock.Use.MANUAL);
+    return claimant().acquire(queuing, waiting, Lock.Use.MANUAL);
   }
 
   /**

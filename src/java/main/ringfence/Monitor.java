@@ -61,6 +61,7 @@ final class Monitor {
   private final Map<Long, Lock> locks = new ConcurrentHashMap<>();
 
   private volatile Ending added = new Ending();
+  private boolean isRefused;
 
   // The state of the current stream.
   private Map<Long, Lock> known;
@@ -95,7 +96,10 @@ final class Monitor {
       try {
         calls.retry(open, this::follow);
       } catch (RingfenceException | IllegalArgumentException error) {
-        LOG.debug("can't watch the locks", error);
+        if (!open.isOver() && !isRefused) {
+          LOG.warn("the client can't watch its locks for forced releases: {}", error.getMessage());
+        }
+        isRefused = true;
         open.atMost(POLL_INTERVAL).sleep();
       }
     }
@@ -130,7 +134,8 @@ final class Monitor {
   private void askForProgress(Stream<WatchRequest, WatchResponse> stream) {
     long now = stream.route.history().revision.get();
     polls++;
-    if (now > askedAt && polls * REPORTS_PER_POLL >= known.size()) {
+    // A proxy would cut a stream that stays silent.
+    if ((now > askedAt || !stream.route.isDirect()) && polls * REPORTS_PER_POLL >= known.size()) {
       askedAt = now;
       polls = 0;
       stream.send(
@@ -179,6 +184,7 @@ final class Monitor {
       throws InterruptedException {
     Route.History history = stream.route.history();
     for (var message = stream.read(limit); message != null; message = stream.read(limit)) {
+      isRefused &= message.hasCanceled();
       Lock lock = known.get(message.getWatchId());
       if (lock == null) {
         continue;

@@ -15,6 +15,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 import ringfence.RingfenceException.Kind;
+import ringfence.v1.KvOuterClass.PutRequest;
 import ringfence.v1.SessionOuterClass.SessionClaim;
 import ringfence.v1.WatchOuterClass.WatchCreate;
 
@@ -30,6 +31,7 @@ import ringfence.v1.WatchOuterClass.WatchCreate;
  */
 public final class Ringfence implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Ringfence.class);
+  private static final Duration TTL = Duration.ofSeconds(10);
 
   final Calls calls;
   final Sessions sessions;
@@ -76,10 +78,8 @@ public final class Ringfence implements AutoCloseable {
 
   /** Describes the exclusive lock of this name. */
   public LockRequest lock(String name) {
-    return new LockRequest(
-        this,
-        SessionClaim.newBuilder().setName(Kv.bytes(name, "name")).build(),
-        Duration.ofSeconds(10));
+    var claim = SessionClaim.newBuilder().setName(Kv.bytes(name, "name")).build();
+    return new LockRequest(this, claim, TTL, Limit.FOREVER);
   }
 
   /** Returns the election of this name. Elections and locks share their names. */
@@ -103,6 +103,21 @@ public final class Ringfence implements AutoCloseable {
     return new Kv(this, null);
   }
 
+  /** Like {@link #register(String, String, Duration)}, with a TTL of 10 seconds. */
+  public Registration register(String key, String value) throws InterruptedException {
+    return register(key, value, TTL);
+  }
+
+  /**
+   * Writes a key that lasts until the registration or this client closes, or for the TTL after the
+   * process dies. It replaces any key of that name.
+   */
+  public Registration register(String key, String value, Duration ttl) throws InterruptedException {
+    var put = PutRequest.newBuilder().setKey(Kv.bytes(key, "key"));
+    put.setValue(Kv.bytes(value, "value"));
+    return new Registration(this, put.build(), Settings.checkTtl(ttl)).start();
+  }
+
   /**
    * Returns a channel to a working member, for the stubs in {@code ringfence.v1}. It sends the
    * current token, and retries nothing. Ask for it again for each call.
@@ -110,13 +125,14 @@ public final class Ringfence implements AutoCloseable {
   public Channel channel() throws InterruptedException {
     Route route = calls.retry(calls.request(), (found, limit) -> found);
     return ClientInterceptors.intercept(
-        route.channel(), MetadataUtils.newAttachHeadersInterceptor(route.token().headers()));
+        route.link().channel, MetadataUtils.newAttachHeadersInterceptor(route.token().headers()));
   }
 
   /**
-   * Ends all waits and feeds, and makes all locks count as lost. It never releases a lock under
-   * running work: it waits until each {@link Work} has returned, and each other lock or latch is
-   * closed or has expired. After the client's timeout it returns, and finishes in the background.
+   * Ends all waits, feeds and registrations, and makes all locks count as lost. It never releases a
+   * lock under running work, whose last fenced writes still succeed: it waits until each {@link
+   * Work} has returned, and each other lock or latch is closed or has expired. After the client's
+   * timeout it returns, and finishes in the background.
    */
   @Override
   public void close() {

@@ -1,22 +1,16 @@
 package ringfence;
 
-import io.grpc.ManagedChannel;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicLong;
 import ringfence.v1.Common.ResponseHeader;
 
 /**
  * A connection to a member that has shown a majority. It ends when the connection breaks or the
- * router picks another member.
+ * router picks another member. Unless it is direct, a proxy may cut a call that is silent for long.
  */
 record Route(
-    String address,
-    ManagedChannel channel,
-    ManagedChannel bypass,
-    Traffic traffic,
-    History history,
-    TokenFile token,
-    Ending ending) {
+    Link link, long member, boolean isDirect, History history, TokenFile token, Ending ending) {
   /** One cluster, until it is replaced or goes back. Revisions compare only within it. */
   static final class History {
     final long cluster;
@@ -45,16 +39,29 @@ record Route(
       throw Failure.retry(ending.cause());
     }
     history.note(header);
+    if (!isDirect && header.getNodeId() != 0 && header.getNodeId() != member) {
+      link.host.isBalanced = true;
+    }
+  }
+
+  /** Returns whether a silent call may be at a hung member, although the pings get answers. */
+  boolean mayHideHang() {
+    return link.host.isBalanced && !link.traffic.isBusy(Router.PING_INTERVAL);
+  }
+
+  /** Returns how long a call may be silent on such a route. It grows, for a slow cluster's sake. */
+  static Duration patience(int tries) {
+    return Router.PING_INTERVAL.multipliedBy(1 + tries / 2);
   }
 
   /** Starts a call that may outlive the route. */
   <Q, A> CompletableFuture<A> send(Rpc<Q, A> rpc, Q request) {
-    return rpc.send(channel, token.headers(), request, this::accept);
+    return rpc.send(link.channel, token.headers(), request, this::accept);
   }
 
   /** Like {@link #send}, but doesn't wait behind a transfer. */
   <Q, A> CompletableFuture<A> sendOnBypass(Rpc<Q, A> rpc, Q request) {
-    return rpc.send(bypass, token.headers(), request, this::accept);
+    return rpc.send(link.bypass, token.headers(), request, this::accept);
   }
 
   <Q, A> A call(Rpc<Q, A> rpc, Q request, Limit limit) throws InterruptedException {

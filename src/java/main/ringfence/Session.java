@@ -17,6 +17,7 @@ import ringfence.v1.KvOuterClass.TxnResponse;
  */
 final class Session {
   static final String LEASE_OVER = "its lease ran out before the cluster renewed it";
+  static final String HELD_TOO_LONG = "it has reached its longest hold";
   static final String ENDED = "the cluster has ended its session";
 
   /** The cluster remembers the answers to this many writes of a session. */
@@ -45,6 +46,8 @@ final class Session {
   volatile long asked;
 
   volatile boolean isAbandoned;
+  private volatile Moment granted;
+  private long maxHoldNanos;
   private final TreeMap<Long, CompletableFuture<Void>> openWrites = new TreeMap<>();
   private long sequence;
 
@@ -55,15 +58,29 @@ final class Session {
     asked = sent.nanos;
   }
 
-  /** Leaves a tenth of the TTL for clock drift, late timers, and the work to stop. */
+  /** Ends the session after this time, whatever the renewals say. */
+  void limit(Duration maxHold) {
+    maxHoldNanos = TimeUnit.NANOSECONDS.convert(maxHold);
+    granted = Moment.now();
+  }
+
   long nanosLeft() {
+    return Math.min(leaseLeft(), holdLeft());
+  }
+
+  /** Leaves a tenth of the TTL for clock drift, late timers, and the work to stop. */
+  private long leaseLeft() {
     return ttlNanos - ttlNanos / 10 - renewed.nanosAgo();
+  }
+
+  private long holdLeft() {
+    return granted == null ? Long.MAX_VALUE : maxHoldNanos - granted.nanosAgo();
   }
 
   /** Reads the clock. */
   boolean isAlive() {
     if (nanosLeft() <= 0) {
-      ending.end(LEASE_OVER);
+      ending.end(holdLeft() < leaseLeft() ? HELD_TOO_LONG : LEASE_OVER);
     }
     return !ending.isOver();
   }
@@ -83,7 +100,7 @@ final class Session {
         txn.setRequestId(RequestId.newBuilder().setSessionId(id).setSequence(number)).build();
     var mayBeDone = new AtomicBoolean();
     try {
-      return calls.retry(
+      return calls.retryBriefly(
           limit,
           (route, bound) -> {
             try {

@@ -6,7 +6,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.Future;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
@@ -31,46 +31,60 @@ final class Sessions {
   private final Set<CompletableFuture<?>> cleanups = ConcurrentHashMap.newKeySet();
   private final ReentrantLock writerLock = new ReentrantLock();
   private Session writer;
-  private Future<?> nextRound;
-  private long nextRoundAt;
+  private final Semaphore wakeUps = new Semaphore(0);
+
+  /** When the next round begins, by {@link System#nanoTime}. */
+  private long nextRoundAt = System.nanoTime();
 
   Sessions(Calls calls, String owner) {
     this.calls = calls;
     this.owner = owner;
+    calls.spawn(this::run);
   }
 
   /** Starts to renew a session whose opening request was sent at the given time. */
   Session add(long id, Duration ttl, Session.Moment sent) {
     var session = new Session(id, ttl, sent);
     alive.add(session);
-    session.ending.add(() -> alive.remove(session));
     plan(session.ttlNanos / 3 - sent.nanosAgo());
     return session;
   }
 
-  private synchronized void plan(long nanos) {
-    if (nextRound != null) {
-      if (nextRoundAt - System.nanoTime() <= nanos) {
-        return;
-      }
-      nextRound.cancel(false);
+  /** Brings the next round forward, so that it begins within this time. */
+  synchronized void plan(long nanos) {
+    if (nextRoundAt - System.nanoTime() > nanos) {
+      nextRoundAt = System.nanoTime() + nanos;
+      wakeUps.release();
     }
-    nextRoundAt = System.nanoTime() + nanos;
-    nextRound = calls.after(nanos, this::round);
+  }
+
+  /** Never blocks on the network, and runs none of the program's code. */
+  private void run() throws InterruptedException {
+    while (true) {
+      round();
+      for (long left = untilRound(); left > 0; left = untilRound()) {
+        wakeUps.tryAcquire(left, TimeUnit.NANOSECONDS);
+      }
+    }
+  }
+
+  private synchronized long untilRound() {
+    wakeUps.drainPermits();
+    return nextRoundAt - System.nanoTime();
   }
 
   /** Ends the sessions whose lease is over, and renews those that are due or nearly due. */
   private void round() {
     synchronized (this) {
-      if (nextRound != null) {
-        nextRound.cancel(false);
-      }
-      nextRound = null;
+      nextRoundAt = System.nanoTime() + Limit.FOREVER.toNanos();
     }
     var due = new ArrayList<Session>();
     boolean isOverdue = false;
     for (Session session : alive) {
       if (!session.isAlive()) {
+        // A failure may have kept a listener from hearing of the end.
+        session.ending.end(Session.ENDED);
+        alive.remove(session);
         continue;
       }
       long ttl = session.ttlNanos;
@@ -130,6 +144,17 @@ final class Sessions {
         });
   }
 
+  /** Opens a session without a claim. */
+  Session open(Duration ttl, Limit limit) throws InterruptedException {
+    var request = SessionOpenRequest.newBuilder().setTtlMs(ttl.toMillis()).setOwner(owner).build();
+    return calls.retryBriefly(
+        limit,
+        (route, bound) -> {
+          var sent = Session.Moment.now();
+          return add(route.call(Rpc.OPEN, request, bound).getSessionId(), ttl, sent);
+        });
+  }
+
   /** Returns the session that numbers unfenced writes. */
   Session writer(Limit limit) throws InterruptedException {
     if (!writerLock.tryLock(limit.nanosLeft(), TimeUnit.NANOSECONDS)) {
@@ -137,10 +162,7 @@ final class Sessions {
     }
     try {
       if (writer == null || !writer.isAlive()) {
-        var sent = Session.Moment.now();
-        var request =
-            SessionOpenRequest.newBuilder().setTtlMs(WRITER_TTL.toMillis()).setOwner(owner).build();
-        writer = add(calls.call(limit, Rpc.OPEN, request).getSessionId(), WRITER_TTL, sent);
+        writer = open(WRITER_TTL, limit);
       }
       return writer;
     } finally {
@@ -151,6 +173,7 @@ final class Sessions {
   CompletableFuture<Boolean> close(Session session) {
     var closed = close(session.id);
     session.ending.end("its session was closed");
+    alive.remove(session);
     return closed;
   }
 

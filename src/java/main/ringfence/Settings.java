@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
+import java.util.concurrent.TimeUnit;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -111,6 +112,14 @@ public final class Settings {
     if (!condition) {
       throw new IllegalArgumentException(message);
     }
+  }
+
+  static Duration checkTtl(Duration ttl) {
+    long millis = TimeUnit.MILLISECONDS.convert(Objects.requireNonNull(ttl, "the TTL"));
+    require(
+        millis >= 500 && millis <= Limit.FOREVER.toMillis(),
+        "the TTL must be from 500 ms to 100 years, not " + ttl);
+    return ttl;
   }
 
   private String home() {

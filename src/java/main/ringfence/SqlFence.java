@@ -22,10 +22,10 @@ final class SqlFence {
       Settings.require(
           lock.claim.getMode() == LockMode.LOCK_MODE_EXCLUSIVE,
           "a fence needs an exclusive lock, because shared holders would refuse each other");
-      lock.check();
+      lock.checkWritable();
       execute(lock, connection);
       // The statement may have waited for a former holder's transaction.
-      lock.check();
+      lock.checkWritable();
     } catch (SQLException | RuntimeException error) {
       try {
         connection.rollback();
@@ -58,7 +58,7 @@ final class SqlFence {
     } catch (SQLException error) {
       String state = String.valueOf(error.getSQLState());
       if (state.equals(STALE)) {
-        lock.ending.end(error.getMessage());
+        lock.session.ending.end(error.getMessage());
       } else if (MISSING.contains(state)
           || MISSING.contains(String.valueOf(error.getErrorCode()))) {
         throw new SQLException(

@@ -4,6 +4,7 @@ import io.grpc.ClientCall;
 import io.grpc.Metadata;
 import io.grpc.Status;
 import io.grpc.StatusRuntimeException;
+import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
@@ -23,10 +24,13 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
 
   private boolean isClosed;
 
+  /** When the call began, or its reader last got a message. Null before the start. */
+  private volatile Long activeAt;
+
   Stream(Route route, Rpc<Q, A> rpc) {
     this.route = route;
     this.rpc = rpc;
-    call = rpc.newCall(route.channel());
+    call = rpc.newCall(route.link().channel);
   }
 
   /** Starts the call, unless the stream is closed. A reader may wait for it already. */
@@ -35,6 +39,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
       if (!isClosed) {
         call.start(this, route.token().headers());
         call.request(8);
+        activeAt = System.nanoTime();
       }
     }
   }
@@ -59,6 +64,10 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
     }
   }
 
+  boolean isSilentFor(Duration time) {
+    return activeAt != null && System.nanoTime() - activeAt > time.toNanos();
+  }
+
   /** Returns the next message, or null at the limit. */
   A read(Limit limit) throws InterruptedException {
     while (true) {
@@ -72,6 +81,7 @@ final class Stream<Q, A> extends ClientCall.Listener<A> implements AutoCloseable
         arrival = next;
       }
       if (message != null) {
+        activeAt = System.nanoTime();
         call.request(1);
         route.accept(rpc.header().apply(message));
         return message;

@@ -22,6 +22,12 @@ final class Traffic extends ClientStreamTracer.Factory implements ClientIntercep
 
   private static final int UPLOAD_BYTES_MIN = 16 << 10;
 
+  private static final Metadata.Key<String> SERVER =
+      Metadata.Key.of("server", Metadata.ASCII_STRING_MARSHALLER);
+
+  /** An answer had a header that only proxies add. */
+  volatile boolean showsProxy;
+
   /** Buffers hide an upload's progress, so it counts until its answer. */
   private final Set<Tracer> uploads = ConcurrentHashMap.newKeySet();
 
@@ -46,6 +52,11 @@ final class Traffic extends ClientStreamTracer.Factory implements ClientIntercep
 
   private final class Tracer extends ClientStreamTracer {
     private boolean isClosed;
+
+    @Override
+    public void inboundHeaders(Metadata headers) {
+      showsProxy |= headers.containsKey(SERVER);
+    }
 
     @Override
     public void inboundWireSize(long bytes) {

@@ -1,5 +1,6 @@
 package ringfence;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import ringfence.RingfenceException.Kind;
@@ -81,7 +82,15 @@ public final class Watch {
       pending = null;
       hasSnapshot = create.getSnapshot() && next == 0;
       var again = create.toBuilder().setStartRevision(next).setSnapshot(hasSnapshot);
+      if (!route.isDirect()) {
+        again.setProgressIntervalMs(Router.PING_INTERVAL.toMillis());
+      }
       return WatchRequest.newBuilder().setCreate(again).build();
+    }
+
+    @Override
+    boolean isStuck(Stream<WatchRequest, WatchResponse> silent, Duration patience) {
+      return silent.route.mayHideHang() && silent.isSilentFor(patience.multipliedBy(3));
     }
 
     @Override

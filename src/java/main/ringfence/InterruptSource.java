@@ -1,0 +1,104 @@
+package ringfence;
+
+import java.nio.channels.SelectionKey;
+import java.nio.channels.Selector;
+import java.nio.channels.spi.AbstractSelectableChannel;
+import java.nio.channels.spi.AbstractSelector;
+import java.util.Set;
+
+/**
+ * Tells the library's interrupts of one thread from the program's. It is a selector because the JVM
+ * reports each interrupt to a thread's selector, and to nothing else. The reports end when the work
+ * blocks on an NIO channel; the flag is then the only evidence.
+ */
+final class InterruptSource extends AbstractSelector {
+  private volatile Thread sender;
+  private volatile boolean wasReported;
+  private volatile boolean hasForeign;
+
+  /** The thread's flag may be set because of the library. */
+  private boolean isSent;
+
+  InterruptSource() {
+    super(null);
+  }
+
+  /** Only the thread itself may call this and {@link #stopListening}. */
+  void listen() {
+    sender = Thread.currentThread();
+    begin();
+    sender = null;
+  }
+
+  void stopListening() {
+    end();
+  }
+
+  void interrupt(Thread thread) {
+    if (!isSent && thread.isInterrupted()) {
+      hasForeign = true;
+    }
+    isSent = true;
+    wasReported = thread == Thread.currentThread();
+    sender = Thread.currentThread();
+    thread.interrupt();
+    sender = null;
+  }
+
+  /** Clears this thread's flag and returns true, unless the program has interrupted it too. */
+  boolean takeBack(boolean hasThrown) {
+    isSent = false;
+    // One interrupt gives either an InterruptedException or a flag, so both together mean two.
+    if (Thread.interrupted() && hasThrown && !wasReported) {
+      hasForeign = true;
+    }
+    if (hasForeign && !hasThrown) {
+      Thread.currentThread().interrupt();
+    }
+    return !hasForeign;
+  }
+
+  /** The JVM calls this in the thread that interrupts. */
+  @Override
+  public Selector wakeup() {
+    if (sender == Thread.currentThread()) {
+      wasReported = true;
+    } else {
+      hasForeign = true;
+    }
+    return this;
+  }
+
+  @Override
+  protected void implCloseSelector() {}
+
+  @Override
+  protected SelectionKey register(AbstractSelectableChannel channel, int ops, Object attachment) {
+    throw new UnsupportedOperationException();
+  }
+
+  @Override
+  public Set<SelectionKey> keys() {
+    return Set.of();
+  }
+
+  @Override
+  public Set<SelectionKey> selectedKeys() {
+    return Set.of();
+  }
+
+  @Override
+  public int selectNow() {
+    return 0;
+  }
+
+  @Override
+  public int select(long timeout) {
+    return 0;
+  }
+
+  @Override
+  public int select() {
+    return 0;
+  }
+}
