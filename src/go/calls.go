@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -27,8 +28,12 @@ func (s signal) raise() {
 // pause sleeps for 10 to 500 ms, longer after more failures, or until ctx ends.
 func pause(ctx context.Context, failures int) {
 	half := min(10*time.Millisecond<<min(failures, 5), 250*time.Millisecond)
+	sleep(ctx, half+rand.N(half))
+}
+
+func sleep(ctx context.Context, duration time.Duration) {
 	select {
-	case <-time.After(half + rand.N(half)):
+	case <-time.After(duration):
 	case <-ctx.Done():
 	}
 }
@@ -80,6 +85,9 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route
 		if time.Since(begun) > pingInterval {
 			failures, problem = 0, ""
 		}
+		if err == errReopen {
+			continue
+		}
 		refused := refusal(err)
 		if !refused.isTransient() {
 			if errors.Is(refused, ErrForbidden) {
@@ -91,7 +99,7 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route
 			return refused
 		}
 		if ctx.Err() == nil && via.ctx.Err() == nil {
-			problem = via.address + ": " + refused.Message
+			problem = via.String() + ": " + refused.Message
 			c.router.doubts.raise()
 			if end, ok := ctx.Value(retriesEnd{}).(time.Time); ok && time.Now().After(end) {
 				return fmt.Errorf("%w: %s", errTimeout, problem)
@@ -99,6 +107,45 @@ func (c *Client) retry(ctx context.Context, attempt func(context.Context, *route
 			pause(ctx, failures)
 		}
 	}
+}
+
+// errReopen makes retry repeat an attempt at once, without doubting the route.
+var errReopen = errors.New("the attempt was given up")
+
+// patience returns how long a call may be silent behind a proxy that balances calls. It grows, for
+// a slow cluster's sake.
+func patience(tries int) time.Duration { return pingInterval * time.Duration(1+tries/2) }
+
+// cutIfStuck calls cut after the given time, as soon as isStuck holds, unless stop was called.
+func (r *route) cutIfStuck(after time.Duration, isStuck func() bool, cut func()) (stop func()) {
+	if r.isDirect {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(r.ctx)
+	timer := time.AfterFunc(after, func() {
+		for ctx.Err() == nil && !isStuck() {
+			sleep(ctx, pingInterval)
+		}
+		if ctx.Err() == nil {
+			cut()
+		}
+	})
+	return func() {
+		timer.Stop()
+		cancel()
+	}
+}
+
+// retryBriefly is like retry, for requests that don't wait. It gives up attempts that may be stuck.
+func (c *Client) retryBriefly(ctx context.Context, attempt func(context.Context, *route) error) error {
+	tries := -1
+	return c.retry(ctx, func(ctx context.Context, via *route) error {
+		tries++
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer via.cutIfStuck(patience(tries), via.mayHideHang, cancel)()
+		return attempt(ctx, via)
+	})
 }
 
 // whyEnded returns the cause of an ended context, and adds an outage to a deadline.
@@ -130,7 +177,7 @@ func (r *route) invokeOn(ctx context.Context, conn *grpc.ClientConn, method stri
 
 // call makes a request that is safe to repeat.
 func (c *Client) call(ctx context.Context, method string, request any, reply response) error {
-	return c.retry(ctx, func(ctx context.Context, via *route) error { return via.invoke(ctx, method, request, reply) })
+	return c.retryBriefly(ctx, func(ctx context.Context, via *route) error { return via.invoke(ctx, method, request, reply) })
 }
 
 // Conn returns a connection for the stubs in [pb]. It picks a working member and sends the
@@ -167,6 +214,29 @@ func (s stubConn) NewStream(ctx context.Context, kind *grpc.StreamDesc, method s
 		return nil, err
 	}
 	return via.conn.NewStream(ctx, kind, method, options...)
+}
+
+// A silence reopens a stream that a proxy may have sent to a hung member.
+type silence struct {
+	// The stream may be silent for this many times the patience.
+	factor time.Duration
+	count  int
+}
+
+// receiveOrCut is like receive, but returns errReopen after a silence. cut must end the stream.
+func receiveOrCut[R response](stream interface{ Recv() (R, error) }, via *route, s *silence, isStuck func() bool, cut func()) (R, error) {
+	var isCut atomic.Bool
+	defer via.cutIfStuck(s.factor*patience(s.count), isStuck, func() {
+		isCut.Store(true)
+		cut()
+	})()
+	message, err := receive(stream, via)
+	if err == nil {
+		s.count = 0
+	} else if isCut.Load() {
+		s.count, err = s.count+1, errReopen
+	}
+	return message, err
 }
 
 // receive reads a stream that has no regular end.

@@ -16,6 +16,13 @@ const (
 	lingering = 30 * time.Second
 	// A cancelled wait returns after this time, even if the withdrawal goes on in the background.
 	withdrawalWait = time.Second
+	// A candidate or a registration that the cluster has refused asks again after this time.
+	refusalPause = time.Second
+	// Behind a proxy, a waiter repeats its call this often. With the lingering, each call then ends
+	// before haproxy (50 s) or nginx (60 s) would cut it.
+	repeatInterval = 12 * time.Second
+	// Behind a proxy that balances calls, a waiter asks this often whether it missed its grant.
+	grantCheck = 2 * time.Second
 )
 
 // A LockOption configures a lock or a campaign.
@@ -24,6 +31,10 @@ type LockOption func(*claim)
 // WithTTL sets how long a lock outlives a holder that dies: at least 500 ms, by default 10 seconds.
 // It doesn't limit the work.
 func WithTTL(ttl time.Duration) LockOption { return func(c *claim) { c.ttl = ttl } }
+
+// WithMaxHold limits the hold, counted from the grant, so that a hung job can't keep the lock. At
+// the limit the lock counts as lost and renewals stop, so the work has the rest of the TTL to end.
+func WithMaxHold(limit time.Duration) LockOption { return func(c *claim) { c.maxHold = &limit } }
 
 // WithShared shares the lock with other shared holders.
 func WithShared() LockOption {
@@ -43,6 +54,7 @@ type claim struct {
 	client      *Client
 	name, value string
 	ttl         time.Duration
+	maxHold     *time.Duration
 	mode        pb.LockMode
 	permits     uint32
 	hasTwoModes bool
@@ -69,10 +81,20 @@ func (c *claim) setMode(mode pb.LockMode, permits uint32) {
 	c.mode, c.permits = mode, permits
 }
 
+func checkTTL(ttl time.Duration) error {
+	if ttl < 500*time.Millisecond {
+		return invalid("the TTL must be at least 500ms, not %v", ttl)
+	}
+	return nil
+}
+
 // acquire waits for the lock, and queues again whenever it loses its session or its place.
 func (c *claim) acquire(caller context.Context) (*Lock, error) {
-	if c.ttl < 500*time.Millisecond {
-		return nil, invalid("the TTL must be at least 500ms, not %v", c.ttl)
+	if err := checkTTL(c.ttl); err != nil {
+		return nil, err
+	}
+	if c.maxHold != nil && *c.maxHold <= 0 {
+		return nil, invalid("the longest hold must be positive, not %v", *c.maxHold)
 	}
 	if c.hasTwoModes {
 		return nil, invalid("give either WithShared or WithPermits")
@@ -84,7 +106,7 @@ func (c *claim) acquire(caller context.Context) (*Lock, error) {
 	defer cancel()
 	var err error
 	for err == nil {
-		if err = c.client.retry(ctx, c.enqueue); err != nil {
+		if err = c.client.retryBriefly(ctx, c.enqueue); err != nil {
 			break
 		}
 		if !c.state.Owner {
@@ -92,6 +114,9 @@ func (c *claim) acquire(caller context.Context) (*Lock, error) {
 		}
 		isOver := c.session.check() != nil
 		if err == nil && !isOver {
+			if c.maxHold != nil {
+				c.session.limit(*c.maxHold)
+			}
 			return newLock(caller, c), nil
 		}
 		if err == nil {
@@ -159,7 +184,7 @@ func (c *claim) enqueue(ctx context.Context, via *route) error {
 func (c *claim) await(ctx context.Context) error {
 	ctx, stop := either(ctx, c.session.ctx)
 	defer stop()
-	var attempt uint64
+	attempt, token := uint64(0), c.state.Token
 	return c.client.retry(ctx, func(bound context.Context, via *route) error {
 		attempt++
 		request := &pb.LockAcquireRequest{
@@ -175,13 +200,34 @@ func (c *claim) await(ctx context.Context) error {
 			defer cancel()
 			answer <- via.invoke(detached, pb.Lock_Acquire_FullMethodName, request, &reply)
 		})
-		select {
-		case err := <-answer:
-			c.state, c.history = reply.Claim, via.history
-			return err
-		case <-bound.Done():
+		var check <-chan time.Time
+		for sent := time.Now(); ; {
+			if !via.isDirect {
+				check = time.After(grantCheck)
+			}
+			select {
+			case err := <-answer:
+				c.state, c.history = reply.Claim, via.history
+				return err
+			case <-bound.Done():
+			case <-check:
+				isFine := time.Since(sent) < repeatInterval && (!via.host.isBalanced.Load() || c.stillWaits(bound, via, token))
+				if isFine || len(answer) > 0 {
+					continue
+				}
+			}
 			time.AfterFunc(lingering, cancel)
-			return errRouteEnded
+			return errReopen
 		}
 	})
+}
+
+// stillWaits returns false if the claim owns the lock, or if the question meets a hung member.
+func (c *claim) stillWaits(ctx context.Context, via *route, token uint64) bool {
+	ctx, cancel := context.WithTimeout(ctx, pingInterval)
+	defer cancel()
+	request := &pb.LockValidateRequest{Name: []byte(c.name), Token: token, Consistency: pb.Consistency_CONSISTENCY_STALE}
+	var reply pb.LockValidateResponse
+	err := via.invoke(ctx, pb.Lock_Validate_FullMethodName, request, &reply)
+	return !reply.Owner && !refusal(err).isTransient()
 }

@@ -79,24 +79,25 @@ func New(options ...Option) (*Client, error) {
 	if err := errors.Join(tokenErr, tlsErr); err != nil {
 		return nil, err
 	}
+	c.open, c.stopOpen = context.WithCancelCause(context.Background())
+	c.running, c.stopRunning = context.WithCancel(context.Background())
 	c.router = &router{
-		transport: transport,
-		log:       s.log,
+		running:    c.running,
+		transport:  transport,
+		log:        s.log,
+		lookupHost: s.lookupHost,
 		// Only the member that issued a machine token accepts it.
 		discovers: !strings.HasPrefix(token, "rfm."),
 		doubts:    make(signal, 1),
-		members:   map[string]*member{},
+		lookedUp:  make(signal, 1),
+		hosts:     map[string]*host{},
 		changed:   make(chan struct{}),
 		problems:  map[string]string{},
 	}
 	for _, address := range s.addresses {
-		if err := c.router.add(address, true); err != nil {
-			return nil, invalid("%s: %w", address, err)
-		}
+		c.router.hosts[address] = newHost(address, true)
 	}
-	c.open, c.stopOpen = context.WithCancelCause(context.Background())
-	c.running, c.stopRunning = context.WithCancel(context.Background())
-	c.tasks.Go(func() { c.router.run(c.running) })
+	c.tasks.Go(c.router.run)
 	c.tasks.Go(func() { c.renewer.run(c) })
 	return c, nil
 }
@@ -112,10 +113,11 @@ func (c *Client) enter() error {
 	return nil
 }
 
-// Close ends all waits and watches, and the contexts of all locks. It never releases a lock under
-// running work: it waits until each function of [Client.WithLock] and [Election.Lead] has returned,
-// and each other lock is released or has expired. If that takes longer than the client's timeout,
-// Close returns an error and finishes in the background.
+// Close ends all waits, watches and registrations, and the contexts of all locks. It never releases
+// a lock under running work, whose last fenced writes still succeed: it waits until each function
+// of [Client.WithLock] and [Election.Lead] has returned, and each other lock is released or has
+// expired. If that takes longer than the client's timeout, Close returns an error and finishes in
+// the background.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	if c.open.Err() == nil {

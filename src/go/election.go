@@ -2,6 +2,7 @@ package ringfence
 
 import (
 	"context"
+	"errors"
 	"iter"
 
 	pb "ringfence/ringfencepb"
@@ -29,11 +30,14 @@ func (c *Client) Election(name string) *Election { return &Election{c, name} }
 // loss, Lead waits for the work to return, logs its error, and campaigns again, through any outage.
 //
 // If the work returns while it still leads, Lead resigns and returns the work's result. Lead also
-// returns when ctx ends, the client closes, or the cluster refuses the candidate.
+// returns when ctx ends, the client closes, or the cluster refuses the candidate's first claim.
+// Later refusals are logged, and the campaign goes on: the login may be renewed in a moment.
 func (e *Election) Lead(ctx context.Context, value string, work func(context.Context, *Lock) error, options ...LockOption) error {
 	if work == nil {
 		return invalid("the work is nil")
 	}
+	var wasAccepted bool
+	var problem string
 	for {
 		wanted := e.client.newClaim(e.name, options)
 		wanted.value, wanted.isScoped = value, true
@@ -41,7 +45,19 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 			return invalid("an election has one leader, so it takes neither WithShared nor WithPermits")
 		}
 		term, err := wanted.acquire(ctx)
-		if err != nil {
+		if wanted.session != nil {
+			wasAccepted, problem = true, ""
+		}
+		if refused, ok := errors.AsType[*RefusedError](err); ok && wasAccepted {
+			if refused.Reason != problem {
+				e.client.log.Warn("ringfence: a candidate can't lead, and keeps trying", "election", e.name, "error", err)
+			}
+			problem = refused.Reason
+			limit, cancel := either(ctx, e.client.open)
+			sleep(limit, refusalPause)
+			cancel()
+			continue
+		} else if err != nil {
 			return err
 		}
 		err, loss := term.run(ctx, work)
@@ -73,15 +89,19 @@ func (e *Election) Observe(ctx context.Context) iter.Seq2[*Leader, error] {
 		ctx, cancel := either(ctx, e.client.open)
 		defer cancel()
 		var last *Leader
+		// The stream has no heartbeat, but a new one begins with the current leader.
+		quiet := silence{factor: 2}
 		err := e.client.retry(ctx, func(ctx context.Context, via *route) error {
 			leave := e.client.resumes.enter(ctx, last != nil)
 			defer leave()
+			ctx, cut := context.WithCancel(ctx)
+			defer cut()
 			stream, err := pb.NewElectionClient(via.conn).Observe(ctx, &pb.ElectionObserveRequest{Name: []byte(e.name)})
 			if err != nil {
 				return err
 			}
 			for {
-				message, err := receive(stream, via)
+				message, err := receiveOrCut(stream, via, &quiet, via.host.isBalanced.Load, cut)
 				leave()
 				if err != nil {
 					return err

@@ -40,7 +40,7 @@ func (l *Lock) KV() KV { return KV{l.claim.client, l} }
 
 func (kv KV) request(ctx context.Context) (context.Context, context.CancelFunc) {
 	if kv.fence != nil {
-		return either(ctx, kv.fence.Context())
+		return either(ctx, leaseContext{kv.fence.writable, kv.fence.checkWritable})
 	}
 	return kv.client.transfer(ctx)
 }
@@ -139,10 +139,10 @@ func (kv KV) write(ctx context.Context, then []*pb.TxnOp) (*pb.TxnResponse, erro
 		reply, err := lock.claim.session.write(ctx, &pb.TxnRequest{Compare: []*pb.Compare{holds}, Then: then})
 		if isSessionGone(err) || err == nil && !reply.Succeeded {
 			lock.revoke()
-			return nil, lock.Err()
+			return nil, lock.checkWritable()
 		}
 		if errors.Is(err, ErrUnknownOutcome) {
-			err = errors.Join(err, lock.Err())
+			err = errors.Join(err, lock.checkWritable())
 		}
 		return reply, err
 	}
@@ -167,7 +167,7 @@ func (s *session) write(ctx context.Context, request *pb.TxnRequest) (*pb.TxnRes
 	request.RequestId = id
 	var reply pb.TxnResponse
 	mayBeDone := false
-	err = s.client.retry(ctx, func(ctx context.Context, via *route) error {
+	err = s.client.retryBriefly(ctx, func(ctx context.Context, via *route) error {
 		err := via.invoke(ctx, pb.Kv_Txn_FullMethodName, request, &reply)
 		mayBeDone = mayBeDone || refusal(err).isAmbiguous()
 		return err
@@ -195,10 +195,5 @@ func (c *Client) writerSession(ctx context.Context) (writer *session, err error)
 	if writer != nil && writer.check() == nil {
 		return writer, nil
 	}
-	var reply pb.SessionOpenResponse
-	sent, request := time.Now(), &pb.SessionOpenRequest{TtlMs: uint64(writerTTL.Milliseconds()), Owner: c.owner}
-	if err := c.call(ctx, pb.Session_Open_FullMethodName, request, &reply); err != nil {
-		return nil, err
-	}
-	return c.newSession(reply.SessionId, writerTTL, sent), nil
+	return c.openSession(ctx, writerTTL)
 }

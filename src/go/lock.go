@@ -11,10 +11,11 @@ var errRevoked = errors.New("it was released by force, or the cluster no longer 
 
 // A Lock is a granted lock, or one term of a leader. Locks aren't reentrant.
 type Lock struct {
-	claim   *claim
-	ctx     context.Context
-	end     context.CancelCauseFunc
-	monitor *monitor
+	claim *claim
+	// ctx tells the work to stop. At a clean stop writable lasts longer, for the last writes.
+	ctx, writable context.Context
+	stop, end     context.CancelCauseFunc
+	monitor       *monitor
 	// Only the monitor uses it.
 	watched bookmark
 	// unhook makes the client forget the lock.
@@ -64,7 +65,8 @@ func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption
 
 func newLock(caller context.Context, granted *claim) *Lock {
 	l, client, lease := &Lock{claim: granted}, granted.client, granted.session
-	l.ctx, l.end = context.WithCancelCause(context.WithoutCancel(caller))
+	l.writable, l.end = context.WithCancelCause(context.WithoutCancel(caller))
+	l.ctx, l.stop = context.WithCancelCause(l.writable)
 	l.watched = bookmark{history: granted.history, next: l.Token() + 1}
 	l.monitor = client.monitorFor(l)
 	context.AfterFunc(lease.ctx, func() {
@@ -72,7 +74,7 @@ func newLock(caller context.Context, granted *claim) *Lock {
 		l.monitor.remove(l)
 	})
 	l.unhook = context.AfterFunc(client.open, func() {
-		l.lose(ErrClosed)
+		l.Err()
 		if !granted.isScoped {
 			// The work may still run, and may never release the lock. Leave it to its TTL.
 			client.renewer.remove(lease)
@@ -97,12 +99,18 @@ func (l *Lock) Held() bool { return l.Err() == nil }
 
 // Err is like [Lock.Held]. It returns nil, [ErrReleased], or [ErrLockLost] with the reason.
 func (l *Lock) Err() error {
-	if err := l.claim.session.check(); err != nil {
-		l.lose(err)
-	} else if l.claim.client.open.Err() != nil {
-		l.lose(ErrClosed)
+	if l.checkWritable() == nil && l.claim.client.open.Err() != nil {
+		l.stop(l.lost(ErrClosed))
 	}
 	return context.Cause(l.ctx)
+}
+
+// checkWritable is like Err, but returns nil while a closing client still has the claim.
+func (l *Lock) checkWritable() error {
+	if err := l.claim.session.check(); err != nil {
+		l.lose(err)
+	}
+	return context.Cause(l.writable)
 }
 
 func (l *Lock) lost(reason error) error {
@@ -110,7 +118,7 @@ func (l *Lock) lost(reason error) error {
 }
 
 func (l *Lock) lose(reason error) {
-	if l.ctx.Err() == nil {
+	if l.writable.Err() == nil {
 		l.end(l.lost(reason))
 	}
 }
@@ -163,9 +171,13 @@ func (l *Lock) Release() error {
 
 func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error) (err, loss error) {
 	defer func() { loss = l.Release() }()
+	checkOuter, _ := ctx.Value(leaseCheck{}).(func() error)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(ErrReleased)
 	check := func() error {
+		if checkOuter != nil {
+			checkOuter() // A loss ends the outer context, and ctx with it.
+		}
 		err := l.Err()
 		if err != nil {
 			cancel(err)
@@ -173,8 +185,8 @@ func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error)
 		return err
 	}
 	defer context.AfterFunc(l.ctx, func() { check() })()
-	if err := check(); err != nil {
-		return err, nil
+	if check(); ctx.Err() != nil {
+		return context.Cause(ctx), nil
 	}
 	return work(leaseContext{ctx, check}, l), nil
 }
@@ -183,6 +195,16 @@ func (l *Lock) run(ctx context.Context, work func(context.Context, *Lock) error)
 type leaseContext struct {
 	context.Context
 	check func() error
+}
+
+// leaseCheck is the context key under which an inner lock finds the check of the one around it.
+type leaseCheck struct{}
+
+func (c leaseContext) Value(key any) any {
+	if key == (leaseCheck{}) {
+		return c.check
+	}
+	return c.Context.Value(key)
 }
 
 func (c leaseContext) Done() <-chan struct{} {

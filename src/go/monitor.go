@@ -93,7 +93,14 @@ func (m *monitor) run() {
 			return
 		case <-m.wake:
 		}
-		for failures := 0; m.client.retry(ctx, m.follow) != nil && ctx.Err() == nil; failures++ {
+		for failures := 0; ; failures++ {
+			err := m.client.retry(ctx, m.follow)
+			if err == nil || ctx.Err() != nil {
+				break
+			}
+			if failures == 0 {
+				m.client.log.Warn("ringfence: the client can't watch its locks for forced releases", "error", err)
+			}
 			pause(ctx, failures)
 		}
 	}
@@ -161,10 +168,11 @@ type claimWatches struct {
 	polls   int
 }
 
-// askForProgress keeps the bookmarks recent. Regular reports would also burden an idle cluster.
+// askForProgress keeps the bookmarks recent. Regular reports would also burden an idle cluster, but
+// a proxy would cut a stream that stays silent.
 func (w *claimWatches) askForProgress() {
 	w.polls++
-	if now := w.via.history.revision.Load(); now > w.askedAt && w.polls*reportsPerPoll >= len(w.locks) {
+	if now := w.via.history.revision.Load(); (now > w.askedAt || !w.via.isDirect) && w.polls*reportsPerPoll >= len(w.locks) {
 		w.askedAt, w.polls = now, 0
 		_ = w.stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Progress{Progress: &pb.WatchProgressRequest{}}})
 	}

@@ -10,12 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
 	pb "ringfence/ringfencepb"
@@ -26,30 +23,9 @@ const (
 	pingInterval = time.Second
 	// A probe that takes longer is sent again. Its connection goes on.
 	probeTimeout = 3 * time.Second
-	// A survey waits this long for the leader after a follower's answer. The leader saves a hop.
-	leaderGrace = 50 * time.Millisecond
-	// The client moves to another cluster only after its own has been silent this long.
-	silenceBeforeMove = 2 * time.Second
 )
 
 var errRouteEnded = status.Error(codes.Unavailable, "the member stopped answering")
-
-type member struct {
-	address string
-	conn    *grpc.ClientConn
-	traffic traffic
-	// bypass connects only when a ping or a renewal is stuck behind a transfer on conn.
-	bypass *grpc.ClientConn
-	// The program named this address.
-	isGiven bool
-	// The client's cluster has been at this address.
-	wasOwn bool
-}
-
-func (m *member) close() {
-	m.bypass.Close()
-	m.conn.Close()
-}
 
 // A history is one cluster, until it is replaced or goes back. Revisions compare only within it.
 type history struct {
@@ -65,10 +41,13 @@ func (h *history) includes(header *pb.ResponseHeader) bool {
 // A route is a connection to a member that has shown a majority. It ends when the connection
 // breaks or the router picks another member.
 type route struct {
-	*member
-	history *history
-	ctx     context.Context
-	end     context.CancelFunc
+	*link
+	member uint64
+	// Unless the route is direct, a proxy may cut a call that is silent for long.
+	isDirect bool
+	history  *history
+	ctx      context.Context
+	end      context.CancelFunc
 }
 
 // accept notes an answer's revision, and refuses the answer of another cluster.
@@ -80,6 +59,9 @@ func (r *route) accept(header *pb.ResponseHeader) error {
 		r.end()
 		return status.Error(codes.Unavailable, "the member belongs to another cluster")
 	}
+	if !r.isDirect && header.NodeId != 0 && header.NodeId != r.member {
+		r.host.isBalanced.Store(true)
+	}
 	r.history.instance.CompareAndSwap(0, header.InstanceId)
 	for {
 		seen := r.history.revision.Load()
@@ -89,54 +71,32 @@ func (r *route) accept(header *pb.ResponseHeader) error {
 	}
 }
 
+// mayHideHang reports whether a silent call may be at a hung member, although pings get answers.
+func (r *route) mayHideHang() bool {
+	return r.host.isBalanced.Load() && !r.traffic.isBusy(pingInterval)
+}
+
 // The router picks the member for all calls. A doubt only starts a survey: the route stays until
 // another member answers first, so a cluster that is merely slow loses no calls.
 type router struct {
-	transport credentials.TransportCredentials
-	log       *slog.Logger
-	discovers bool
-	doubts    signal
-	openCalls atomic.Int64
+	running    context.Context
+	transport  credentials.TransportCredentials
+	log        *slog.Logger
+	lookupHost func(context.Context, string) ([]string, error)
+	discovers  bool
+	doubts     signal
+	lookedUp   signal
+	openCalls  atomic.Int64
 
 	// Only the goroutine of run uses these.
-	members  map[string]*member
-	history  *history
-	watchers sync.WaitGroup
+	hosts   map[string]*host
+	history *history
+	helpers sync.WaitGroup
 
 	mu       sync.Mutex
 	current  *route
 	changed  chan struct{}
 	problems map[string]string
-}
-
-func (r *router) add(address string, isGiven bool) error {
-	if r.members[address] != nil {
-		return nil
-	}
-	pauses := backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second}
-	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(r.transport),
-		grpc.WithNoProxy(),
-		grpc.WithDisableRetry(),
-		// Fixed windows save the ping with which gRPC would follow each answer.
-		grpc.WithStaticStreamWindowSize(1 << 20),
-		grpc.WithStaticConnWindowSize(16 << 20),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pauses, MinConnectTimeout: 10 * time.Second}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
-	}
-	m, target := &member{address: address, isGiven: isGiven}, "passthrough:///"+address
-	var err error
-	if m.bypass, err = grpc.NewClient(target, options...); err != nil {
-		return err
-	}
-	// An idle connection stays, so that a failover doesn't wait for a name server.
-	options = append(options, grpc.WithContextDialer(m.traffic.dial), grpc.WithIdleTimeout(0))
-	if m.conn, err = grpc.NewClient(target, options...); err != nil {
-		m.bypass.Close()
-		return err
-	}
-	r.members[address] = m
-	return nil
 }
 
 // route waits for a route. It returns nil when ctx ends.
@@ -170,21 +130,28 @@ func (r *router) trouble() string {
 	return strings.Join(slices.Sorted(maps.Values(r.problems)), "; ")
 }
 
-func (r *router) note(m *member, problem string) {
+// note records the problem of an address, or with "" forgets it.
+func (r *router) note(address, problem string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.problems[m.address] = m.address + ": " + problem
+	if r.problems[address] = address + ": " + problem; problem == "" {
+		delete(r.problems, address)
+	}
 }
 
-func (r *router) run(ctx context.Context) {
-	for found := r.survey(ctx); found != nil; found = r.survey(ctx) {
-		r.supervise(r.adopt(ctx, found), found.Leader)
-		pause(ctx, 0)
+func (r *router) run() {
+	for found := r.findMember(); found != nil; found = r.findMember() {
+		r.learnHosts(found)
+		r.prune(found.link)
+		r.supervise(r.adopt(found), found.Leader)
+		pause(r.running, 0)
 	}
-	for _, m := range r.members {
-		m.close()
+	for _, h := range r.hosts {
+		for _, l := range h.links {
+			l.close()
+		}
 	}
-	r.watchers.Wait()
+	r.helpers.Wait()
 }
 
 // supervise returns when there is a reason to look for another member.
@@ -199,9 +166,9 @@ func (r *router) supervise(current *route, leader uint64) {
 		}
 		if r.openCalls.Load() > 0 {
 			floor := current.history.revision.Load()
-			answer := probe(current.ctx, current.member, current.conn, true, pingInterval)
+			answer := probe(current.ctx, current.link, current.conn, true, pingInterval)
 			if status.Code(answer.err) == codes.DeadlineExceeded && current.traffic.isBusy(pingInterval) {
-				answer = probe(current.ctx, current.member, current.bypass, true, probeTimeout)
+				answer = probe(current.ctx, current.link, current.bypass, true, probeTimeout)
 			}
 			if answer.err != nil || answer.Leader != leader ||
 				answer.Header.GetRevision() < floor || current.accept(answer.Header) != nil {
@@ -211,122 +178,27 @@ func (r *router) supervise(current *route, leader uint64) {
 	}
 }
 
-type finding struct {
-	*pb.ClusterMembersResponse
-	member *member
-	// A majority has confirmed the answer.
-	isFresh bool
-	// The answer doesn't continue the client's history.
-	isNew bool
-	err   error
-}
-
-// probe sends no token, because the member may belong to another cluster.
-func probe(ctx context.Context, m *member, conn *grpc.ClientConn, isFresh bool, timeout time.Duration) *finding {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	request := &pb.ClusterMembersRequest{}
-	if !isFresh {
-		request.Consistency = pb.Consistency_CONSISTENCY_STALE
-	}
-	answer, err := pb.NewClusterClient(conn).Members(ctx, request)
-	return &finding{ClusterMembersResponse: answer, member: m, isFresh: isFresh, err: err}
-}
-
-// keepProbing repeats one kind of probe. Stale answers show the cluster of a leaderless member.
-func keepProbing(ctx context.Context, m *member, isFresh bool, findings chan<- *finding) {
-	for round := 1; ctx.Err() == nil; round++ {
-		select {
-		case findings <- probe(ctx, m, m.conn, isFresh, probeTimeout):
-			pause(ctx, round)
-		case <-ctx.Done():
-		}
-	}
-}
-
-// survey asks all members until one shows a majority. It returns nil when ctx ends.
-func (r *router) survey(ctx context.Context) (best *finding) {
-	var probes sync.WaitGroup
-	defer probes.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var floor uint64
-	if r.history != nil {
-		floor = r.history.revision.Load()
-	}
-	findings, ownHeardAt := make(chan *finding), time.Now()
-	for _, m := range r.members {
-		r.note(m, "no answer")
-		probes.Go(func() { keepProbing(ctx, m, true, findings) })
-		probes.Go(func() { keepProbing(ctx, m, false, findings) })
-	}
-	var grace <-chan time.Time
-	warning := time.After(probeTimeout)
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-grace:
-			return best
-		case <-warning:
-			r.log.Warn("ringfence: no member with a majority answers", "members", r.trouble())
-		case found := <-findings:
-			if !r.judge(found, floor, &ownHeardAt) {
-				continue
-			}
-			if found.Leader == found.Header.GetNodeId() {
-				return found
-			}
-			if best == nil {
-				best, grace = found, time.After(leaderGrace)
-			} else if r.current != nil && r.current.member == found.member {
-				best = found
-			}
-		}
-	}
-}
-
-// judge reports whether the client can use a member. floor is a revision from before the probe.
-func (r *router) judge(found *finding, floor uint64, ownHeardAt *time.Time) bool {
-	m := found.member
-	switch {
-	case found.err != nil:
-		r.note(m, diagnose(found.err, r.history == nil))
-		return false
-	case r.history == nil || r.history.includes(found.Header):
-		*ownHeardAt, m.wasOwn = time.Now(), r.history != nil
-		found.isNew = r.history == nil || found.Header.GetRevision() < floor
-		return found.isFresh
-	}
-	r.note(m, "belongs to another cluster")
-	found.isNew = true
-	// A stray endpoint must never take over.
-	isHeir := m.wasOwn || m.isGiven && found.Header.GetClusterId() == r.history.cluster
-	return found.isFresh && isHeir && time.Since(*ownHeardAt) > silenceBeforeMove
-}
-
-func (r *router) adopt(ctx context.Context, found *finding) *route {
+func (r *router) adopt(found *finding) *route {
 	if found.isNew {
 		if r.history != nil {
-			r.log.Warn("ringfence: the cluster was replaced or went back", "member", found.member.address)
+			r.log.Warn("ringfence: the cluster was replaced or went back", "member", found.link.String())
 		}
 		r.history = &history{cluster: found.Header.GetClusterId()}
 	}
-	r.learnMembers(found)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	clear(r.problems)
 	if old := r.current; old != nil {
-		if old.member == found.member && !found.isNew && old.ctx.Err() == nil {
+		if old.link == found.link && !found.isNew && old.ctx.Err() == nil {
 			return old
 		}
 		old.end()
 	}
-	next := &route{member: found.member, history: r.history}
-	next.ctx, next.end = context.WithCancel(ctx)
+	next := &route{link: found.link, member: found.Header.GetNodeId(), isDirect: found.isDirect, history: r.history}
+	next.ctx, next.end = context.WithCancel(r.running)
 	_ = next.accept(found.Header) // A refusal ends the route.
 	// gRPC would reconnect by itself, perhaps to another cluster.
-	r.watchers.Go(func() {
+	r.helpers.Go(func() {
 		next.conn.WaitForStateChange(next.ctx, connectivity.Ready)
 		next.end()
 	})
@@ -335,21 +207,45 @@ func (r *router) adopt(ctx context.Context, found *finding) *route {
 	return next
 }
 
-func (r *router) learnMembers(found *finding) {
-	found.member.wasOwn = true
-	listed := map[string]bool{found.member.address: true}
+func (r *router) learnHosts(found *finding) {
+	found.link.host.wasOwn = true
+	listed := map[string]bool{found.link.host.address: true}
 	for _, one := range found.Members {
 		listed[one.ClientAddress] = true
-		if known := r.members[one.ClientAddress]; known != nil {
+		if known := r.hosts[one.ClientAddress]; known != nil {
 			known.wasOwn = known.wasOwn || known.isGiven
-		} else if r.discovers && r.add(one.ClientAddress, false) == nil {
+		} else if r.discovers {
+			r.hosts[one.ClientAddress] = newHost(one.ClientAddress, false)
 			r.doubts.raise() // The new member may be the leader.
 		}
 	}
-	for address, m := range r.members {
-		if !listed[address] && !m.isGiven {
-			m.close()
-			delete(r.members, address)
+	for address, h := range r.hosts {
+		if !listed[address] && !h.isGiven {
+			for _, l := range h.links {
+				l.close()
+			}
+			delete(r.hosts, address)
+		}
+	}
+}
+
+// prune keeps one link for each target: the used one, or else the newest.
+func (r *router) prune(used *link) {
+	for _, h := range r.hosts {
+		for _, l := range h.links {
+			same := h.linksTo(l.target)
+			if l == used || l == same[len(same)-1] && !slices.Contains(same, used) {
+				continue
+			}
+			if l.forget(); r.current == nil || r.current.link != l {
+				l.close()
+				continue
+			}
+			// Closing it before a waiter's next call arrives would cost the claim its place.
+			r.helpers.Go(func() {
+				sleep(r.running, lingering)
+				l.close()
+			})
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 var (
 	errLeaseOver     = errors.New("its lease ran out before the cluster renewed it")
 	errSessionEnded  = errors.New("the cluster has ended its session")
+	errHeldTooLong   = errors.New("it has reached its longest hold")
 	errSessionClosed = errors.New("its session was closed")
 )
 
@@ -30,6 +31,8 @@ type session struct {
 
 	mu       sync.Mutex
 	deadline time.Time
+	// No renewal extends the session beyond this time, unless it is zero.
+	holdEnd  time.Time
 	expiry   *time.Timer
 	sequence uint64
 	writing  []openWrite
@@ -50,6 +53,21 @@ func (c *Client) newSession(id uint64, ttl time.Duration, sent time.Time) *sessi
 	return s
 }
 
+// openSession opens a session without a claim.
+func (c *Client) openSession(ctx context.Context, ttl time.Duration) (*session, error) {
+	request := &pb.SessionOpenRequest{TtlMs: uint64(ttl.Milliseconds()), Owner: c.owner}
+	var reply pb.SessionOpenResponse
+	var sent time.Time
+	err := c.retryBriefly(ctx, func(ctx context.Context, via *route) error {
+		sent = time.Now()
+		return via.invoke(ctx, pb.Session_Open_FullMethodName, request, &reply)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c.newSession(reply.SessionId, ttl, sent), nil
+}
+
 // leaseFrom leaves a tenth of the TTL for clock drift, late timers, and the work to stop.
 func (s *session) leaseFrom(sent time.Time) time.Time { return sent.Add(s.ttl - s.ttl/10) }
 
@@ -59,7 +77,11 @@ func (s *session) check() error {
 	defer s.mu.Unlock()
 	// Round(0) selects the wall clock. The monotonic one stops while the machine is suspended.
 	if now := time.Now(); !now.Before(s.deadline) || now.Round(0).After(s.deadline) {
-		s.end(errLeaseOver)
+		if s.deadline.Equal(s.holdEnd) {
+			s.end(errHeldTooLong)
+		} else {
+			s.end(errLeaseOver)
+		}
 	}
 	return context.Cause(s.ctx)
 }
@@ -71,9 +93,24 @@ func (s *session) extend(sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if deadline := s.leaseFrom(sent); deadline.After(s.deadline) {
-		s.deadline = deadline
-		s.expiry.Reset(time.Until(deadline))
+		s.setDeadline(deadline)
 	}
+}
+
+// limit ends the session after this time, whatever the renewals say.
+func (s *session) limit(maxHold time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.holdEnd = time.Now().Add(maxHold)
+	s.setDeadline(s.deadline)
+}
+
+func (s *session) setDeadline(deadline time.Time) {
+	if !s.holdEnd.IsZero() && s.holdEnd.Before(deadline) {
+		deadline = s.holdEnd
+	}
+	s.deadline = deadline
+	s.expiry.Reset(time.Until(deadline))
 }
 
 // nextSequence numbers a write. It waits while the number would push an open write out of the
@@ -121,7 +158,7 @@ func (c *Client) closeSession(id uint64) <-chan closing {
 	c.closes.Go(func() {
 		var reply pb.SessionCloseResponse
 		attempts := 0
-		err := c.retry(c.running, func(ctx context.Context, via *route) error {
+		err := c.retryBriefly(c.running, func(ctx context.Context, via *route) error {
 			attempts++
 			return via.invoke(ctx, pb.Session_Close_FullMethodName, &pb.SessionCloseRequest{SessionId: id}, &reply)
 		})
@@ -217,7 +254,7 @@ func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 	defer cancel()
 	var reply pb.SessionRenewResponse
 	var sent time.Time
-	err := c.retry(ctx, func(ctx context.Context, via *route) error {
+	err := c.retryBriefly(ctx, func(ctx context.Context, via *route) error {
 		sent = time.Now()
 		conn := via.conn
 		if bypasses {

@@ -1,8 +1,10 @@
 package ringfence
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -25,7 +27,8 @@ type settings struct {
 	log                            *slog.Logger
 	isolated                       bool
 
-	addresses []string
+	addresses  []string
+	lookupHost func(context.Context, string) ([]string, error)
 }
 
 // WithEndpoints names members as host:port, like RINGFENCE_ENDPOINTS. The client finds the others.
@@ -62,7 +65,7 @@ func WithoutEnvironment() Option { return func(s *settings) { s.isolated = true 
 func newSettings(options []Option) (*settings, error) {
 	host, _ := os.Hostname()
 	owner := fmt.Sprintf("%.40s on %.64s (process %d)", filepath.Base(os.Args[0]), host, os.Getpid())
-	s := &settings{owner: owner, timeout: 10 * time.Second}
+	s := &settings{owner: owner, timeout: 10 * time.Second, lookupHost: net.DefaultResolver.LookupHost}
 	for _, option := range options {
 		option(s)
 	}

@@ -46,6 +46,7 @@ type watch struct {
 	isExact, snapshots bool
 	yield              func(Change, error) bool
 	resumes            turnstile
+	silence            silence
 	history            *history
 	// The first revision that the program hasn't seen, or 0 before the start.
 	next uint64
@@ -58,7 +59,7 @@ type watch struct {
 // if the history was compacted or the cluster replaced, and the watch has no [WithSnapshot].
 func (c *Client) Watch(ctx context.Context, prefix string, options ...WatchOption) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
-		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes}
+		w := &watch{key: []byte(prefix), yield: yield, resumes: c.resumes, silence: silence{factor: 3}}
 		for _, option := range options {
 			option(w)
 		}
@@ -78,18 +79,24 @@ func (w *watch) follow(ctx context.Context, via *route) error {
 		return err
 	}
 	w.history, w.pending = via.history, Change{}
+	ctx, cut := context.WithCancel(ctx)
+	defer cut()
 	stream, err := pb.NewWatchClient(via.conn).Watch(ctx)
 	if err != nil {
 		return err
 	}
 	hasSnapshot := w.snapshots && w.next == 0
-	// Recv reports a failure of Send.
-	_ = stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: &pb.WatchCreate{
+	create := &pb.WatchCreate{
 		WatchId: 1, Key: w.key, Prefix: !w.isExact, StartRevision: w.next,
 		Snapshot: hasSnapshot, Fragment: true,
-	}}})
+	}
+	if !via.isDirect {
+		create.ProgressIntervalMs = uint64(pingInterval.Milliseconds())
+	}
+	// Recv reports a failure of Send.
+	_ = stream.Send(&pb.WatchRequest{Request: &pb.WatchRequest_Create{Create: create}})
 	for {
-		message, err := receive(stream, via)
+		message, err := receiveOrCut(stream, via, &w.silence, via.mayHideHang, cut)
 		leave()
 		if err != nil {
 			return err

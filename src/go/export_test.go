@@ -1,0 +1,19 @@
+package ringfence
+
+import (
+	"context"
+	"time"
+)
+
+// WithLookup replaces the name server.
+func WithLookup(lookup func(context.Context, string) ([]string, error)) Option {
+	return func(s *settings) { s.lookupHost = lookup }
+}
+
+// Expire does to a lease what a long pause does, before any timer has noticed.
+func (l *Lock) Expire() {
+	s := l.claim.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deadline = time.Now()
+}

@@ -1,0 +1,133 @@
+// These tests cover what a long-running service meets: nested locks, stops, names and balancers.
+package ringfence_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"ringfence"
+	pb "ringfence/ringfencepb"
+	"ringfence/ringfencetest"
+)
+
+func TestAnInnerLockReadsTheClockOfTheOuterOne(t *testing.T) {
+	client := ringfencetest.Start(t).Client()
+	is(t, client.WithLock(t.Context(), "outer", func(ctx context.Context, outer *ringfence.Lock) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		return client.WithLock(ctx, "inner", func(ctx context.Context, _ *ringfence.Lock) error {
+			outer.Expire()
+			is(t, context.Cause(ctx), ringfence.ErrLockLost, "outer")
+			return nil
+		}, long)
+	}, long), ringfence.ErrLockLost)
+}
+
+func TestTheLastWriteSucceedsWhileTheClientCloses(t *testing.T) {
+	server := ringfencetest.Start(t)
+	client := server.Client()
+	is(t, client.WithLock(t.Context(), "job", func(ctx context.Context, lock *ringfence.Lock) error {
+		go client.Close()
+		<-ctx.Done()
+		is(t, errorOf(lock.KV().Put(t.Context(), "position", nil)), nil)
+		return nil
+	}, long), ringfence.ErrClosed)
+	is(t, must(server.Client().TryLock(t.Context(), "job", long)).Release(), nil)
+}
+
+func TestTheLongestHoldFreesTheLockOfAHungJob(t *testing.T) {
+	ctx, client := t.Context(), ringfencetest.Start(t).Client()
+	is(t, errorOf(client.Lock(ctx, "job", ringfence.WithMaxHold(0))), ringfence.ErrInvalid, "longest hold")
+	hung := must(client.Lock(ctx, "job", ringfence.WithTTL(3*time.Second), ringfence.WithMaxHold(time.Millisecond)))
+	<-hung.Context().Done()
+	is(t, errorOf(hung.KV().Put(ctx, "key", nil)), ringfence.ErrLockLost, "longest hold")
+	is(t, must(client.Lock(ctx, "job", long)).Release(), nil)
+	is(t, hung.Release(), ringfence.ErrLockLost, "longest hold")
+}
+
+func TestARegisteredKeyLivesAsLongAsItsClient(t *testing.T) {
+	server := ringfencetest.Start(t)
+	ctx, client, other := t.Context(), server.Client(), server.Client()
+	is(t, errorOf(client.Register(ctx, "", nil, time.Hour)), ringfence.ErrInvalid, "key")
+	must(client.Register(ctx, "web/1", nil, time.Hour)).Close()
+	is(t, errorOf(other.KV().Get(ctx, "web/1")), ringfence.ErrNotFound)
+
+	must(client.Register(ctx, "web/2", []byte("here"), 3*time.Second))
+	for change, err := range other.Watch(ctx, "web/", ringfence.WithSnapshot()) {
+		if event := must(change, err).Events[0]; change.Snapshot {
+			key := must(pb.NewKvClient(other.Conn()).Range(ctx, &pb.RangeRequest{Key: []byte(event.Key)})).Kvs[0]
+			must(pb.NewSessionClient(other.Conn()).Close(ctx, &pb.SessionCloseRequest{SessionId: key.SessionId}))
+		} else if !event.Deleted {
+			equal(t, string(event.Value), "here")
+			break
+		}
+	}
+	is(t, client.Close(), nil)
+	is(t, errorOf(other.KV().Get(ctx, "web/2")), ringfence.ErrNotFound)
+}
+
+// fakeTx has the methods of pgx.Tx, whose Exec returns a type of pgx.
+type fakeTx struct {
+	err          error
+	isRolledBack bool
+}
+
+func (tx *fakeTx) Exec(context.Context, string, ...any) (struct{}, error) { return struct{}{}, tx.err }
+
+func (tx *fakeTx) Rollback(context.Context) error {
+	tx.isRolledBack = true
+	return nil
+}
+
+func TestAStaleTokenRollsAPgxTransactionBack(t *testing.T) {
+	lock := must(ringfencetest.Start(t).Client().Lock(t.Context(), "job", long))
+	defer lock.Release()
+	good, stale := &fakeTx{}, &fakeTx{err: errors.New("ringfence: stale token")}
+	is(t, ringfence.FencePgx(t.Context(), lock, good), nil)
+	is(t, ringfence.FencePgx(t.Context(), lock, stale), ringfence.ErrLockLost)
+	equal(t, [2]bool{good.isRolledBack, stale.isRolledBack}, [2]bool{false, true})
+}
+
+func listen(t *testing.T, address string) net.Listener {
+	listener := must(net.Listen("tcp", address))
+	t.Cleanup(func() { listener.Close() })
+	return listener
+}
+
+func TestTheClientTriesEachAddressAndKeepsThemWithoutANameServer(t *testing.T) {
+	server := ringfencetest.Start(t)
+	_, port, _ := strings.Cut(server.Endpoint(), ":")
+	listen(t, "127.0.0.2:"+port) // It never answers.
+	var hasAnswered atomic.Bool
+	client := server.Client(ringfence.WithEndpoints("all.test:"+port), ringfence.WithLookup(func(context.Context, string) ([]string, error) {
+		if hasAnswered.Swap(true) {
+			return nil, errors.New("the name server is down")
+		}
+		return []string{"127.0.0.2", "127.0.0.1"}, nil
+	}))
+	must(client.KV().Put(t.Context(), "key", nil))
+	server.Outage(func() { time.Sleep(time.Second) })
+	must(client.KV().Get(t.Context(), "key"))
+}
+
+func TestTheClientDialsAgainWhileAConnectionIsSilent(t *testing.T) {
+	server, balancer := ringfencetest.Start(t), listen(t, "127.0.0.1:0")
+	client := server.Client(ringfence.WithEndpoints(balancer.Addr().String()))
+	silent := must(balancer.Accept())
+	defer silent.Close()
+	near, far := must(balancer.Accept()), must(net.Dial("tcp", server.Endpoint()))
+	defer near.Close()
+	defer far.Close()
+	silent.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
+	is(t, errorOf(io.ReadAll(silent)), os.ErrDeadlineExceeded)
+	go io.Copy(near, far)
+	go io.Copy(far, near)
+	must(client.KV().Put(t.Context(), "key", nil))
+}
