@@ -91,7 +91,7 @@ STEPS = [
     verify("links", TOOLS, "scripts/manual links", "README.md CHANGELOG.md docs/"),
     # With --workspace, cargo builds the same dependencies as for scripts/test.
     verify("structure", NATIVE, "cargo test --locked --workspace --test lint",
-           f"{RUST} tests/lint/ .gitignore .dockerignore"),
+           f"{RUST} tests/lint/ .gitattributes .gitignore .dockerignore"),
     verify("clippy", NATIVE, "clippy", f"{RUST} clippy.toml"),
     verify("rustdoc", NATIVE, "document", RUST),
     verify("programs", TOOLS, "same_features", "*Cargo.toml Cargo.lock"),

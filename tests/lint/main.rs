@@ -26,6 +26,7 @@ const TOP_LEVEL: &[&str] = &[
     ".ci",
     ".dockerignore",
     ".git",
+    ".gitattributes",
     ".github",
     ".gitignore",
     "CHANGELOG.md",
