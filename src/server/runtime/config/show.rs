@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use ringfence_service::AuditLog;
+use ringfence_service::{AuditLog, state_bound::StateBound};
 
 use super::{
     LogFormat, Settings,
@@ -35,7 +35,7 @@ impl Settings {
             LogFormat::Text => "text",
             LogFormat::Json => "json",
         };
-        let state_bytes_max = self.state_bytes_max.map(|bytes| ("state_bytes_max", bytes.to_string()));
+        let state_bytes_max = StateBound::new(self.node.id, self.state_bytes_max, self.history_bytes).own();
         lines.extend([
             ("join", self.join.to_string()),
             ("founding_wait_ms", self.node.listens_before_founding.as_millis().to_string()),
@@ -51,7 +51,7 @@ impl Settings {
             ("slow_request_ms", self.slow_request_ms.to_string()),
             ("traces_per_second", self.traces_per_second.to_string()),
         ]);
-        lines.extend(state_bytes_max);
+        lines.extend(state_bytes_max.map(|bytes| ("state_bytes_max", bytes.to_string())));
         lines.extend(self.found_without().map(|ids| ("found_without", ids)));
         let most = [
             ("requests_per_second_each", self.most_each.requests_per_second.map(u64::from)),

@@ -234,6 +234,7 @@ fn flags_override_variables_which_override_the_file() {
     assert!(shown.contains("keep_entries = 7  # flag --keep-entries\n"), "{shown}");
     assert!(shown.contains("snapshot_entries = 600  # environment RINGFENCE_SNAPSHOT_ENTRIES\n"), "{shown}");
     assert!(shown.contains("node.toml, line 1\n"), "{shown}");
+    assert!(shown.contains("\nstate_bytes_max = "), "{shown}");
     // Reading the printed text back gives the same configuration.
     assert_eq!(read(&shown).unwrap().show(&Values::default()), settings.show(&Values::default()));
 }
