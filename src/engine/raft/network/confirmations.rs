@@ -4,8 +4,8 @@
 //! for each round of reads. A follower shows it unasked in its request for a read index, which
 //! counts for that request only. With three voters, the two are a majority.
 //!
-//! openraft 0.10.0-alpha.37 has its own confirmation. But that waits for the previous heartbeat,
-//! and can take an answer from before a leader's pause as a new one.
+//! openraft has its own confirmation. But that waits for the previous heartbeat, and trusts the
+//! times of answers, which our late heartbeats make newer than they are.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

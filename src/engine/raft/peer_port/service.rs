@@ -101,7 +101,7 @@ impl PeerService {
     /// out, this function first gives raft a heartbeat that names that entry. If the log has the
     /// entry, the heartbeat also marks it as committed.
     ///
-    /// This works around a bug in openraft 0.10.0-alpha.37: if the log extends beyond the snapshot,
+    /// This guards against a behaviour of openraft: if the log extends beyond the snapshot,
     /// openraft treats the log as ending at the snapshot, and applies nothing until another entry
     /// arrives.
     ///

@@ -1,8 +1,8 @@
 //! Keeps heartbeats going at their interval, although their answers take longer.
 //!
 //! openraft sends a member no heartbeat until the previous one has ended. A lost one would silence
-//! the leader until its timeout, and distant members' answers would be too old for its lease. Here a
-//! slow heartbeat goes on in the background, and its answer stands in for that of a later one. No
+//! the leader until its timeout, and distant members' answers would be too old for its lease. Here
+//! a slow heartbeat goes on in the background, and its answer stands in for that of a later one. No
 //! read relies on that: [`crate::network::confirmations`] asks the voters itself.
 
 use std::{

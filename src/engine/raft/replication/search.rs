@@ -1,9 +1,10 @@
 //! Shortens a new leader's search for the end of a follower's log.
 //!
 //! If a follower lacks the leader's last entry, openraft bisects the whole log, and opens a stream
-//! for each probe. At a distance, that takes longer than a lease. Here the probes are calls on a connection that is open already. The first
-//! call asks whether the follower has the last committed entry. If so, the probes below that entry
-//! need no call. Their answers concern only committed entries, so they can't commit anything.
+//! for each probe. At a distance, that takes longer than a lease. Here the probes are calls on a
+//! connection that is open already. The first call asks whether the follower has the last committed
+//! entry. If so, the probes below that entry need no call. Their answers concern only committed
+//! entries, so they can't commit anything.
 
 use openraft::raft::{AppendEntriesRequest, AppendResult};
 use openraft_rt::AsyncRuntime;

@@ -15,6 +15,7 @@ use std::{
     convert::Infallible,
     future::Future,
     io,
+    ops::RangeInclusive,
     pin::Pin,
     task::{Context, Poll},
     time::{Duration, Instant},
@@ -201,6 +202,10 @@ impl Mpsc for Channels {
     fn channel<T: Send>(buffer: usize) -> (Sender<T>, Receiver<T>) {
         let (sender, receiver) = tokio::sync::mpsc::channel(buffer);
         (Sender(sender), Receiver(receiver))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=tokio::sync::Semaphore::MAX_PERMITS
     }
 }
 

@@ -1,4 +1,4 @@
-//! Tests a snapshot that reaches a follower whose log extends beyond it. openraft 0.10.0-alpha.37
+//! Tests a snapshot that reaches a follower whose log extends beyond it. openraft
 //! would treat the log as ending with the snapshot: a debug build panics, and a release build
 //! applies nothing until another entry arrives.
 

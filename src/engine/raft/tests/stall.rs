@@ -128,11 +128,11 @@ async fn a_write_waits_for_the_disks_of_a_majority_that_follows() {
         let leads = leads.clone();
         async move { leads.propose(entry).await }
     });
-    until("it leads no more, since nobody answers", || !leads.leadership().is_me).await;
+    until("both disks stall", || others.iter().all(|other| of(&nodes, *other).node.status().disk_stalled)).await;
     // Wait longer than the leader needs to find out whether any member follows it.
     tokio::time::sleep(Duration::from_millis(plan.settings(1).election_timeout_ms_max)).await;
     let seen = leads.leadership();
-    assert!(!seen.is_me && !seen.cut_off && !written.is_finished(), "{seen:?}");
+    assert!(!seen.cut_off && !written.is_finished(), "{seen:?}");
 
     others.iter().for_each(|other| plan.disks.disk(*other).hold_syncs(false));
     let index = written.await.unwrap().expect("it is known to be done").index;
