@@ -34,6 +34,8 @@ struct Host {
     /// The running lookup and its process. A forked child doesn't inherit the lookup's thread.
     running: Option<(u32, watch::Receiver<Option<Found>>)>,
     was_slow: bool,
+    /// How often a caller has asked for the next address.
+    skipped: usize,
 }
 
 /// Opens a TCP connection to `host:port`. Cancel safe.
@@ -53,6 +55,14 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
 pub async fn prepare(host: &str) {
     // Connecting reports a failure.
     let _ = resolve(host.trim_matches(['[', ']']), ask_system).await;
+}
+
+/// Makes later connections to the host begin with its next address. Connecting can't skip a hung
+/// server by itself, because that server's kernel accepts the connection.
+pub fn prefer_next_address(host: &str) {
+    if let Some(host) = HOSTS.lock().get_mut(host) {
+        host.skipped += 1;
+    }
 }
 
 /// Returns a connector without TLS, for tonic's `connect_with_connector`. A name's addresses share
@@ -91,23 +101,26 @@ async fn resolve(name: &str, ask: impl FnOnce(&str) -> Found + Send + 'static) -
     if let Ok(ip) = name.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, 0)]);
     }
-    let (mut lookup, last_good) = {
+    let (mut lookup, last_good, skipped) = {
         let mut hosts = HOSTS.lock();
         let host = hosts.entry(name.to_owned()).or_default();
         let lookup = match &host.running {
             Some((process, lookup)) if *process == std::process::id() => lookup.clone(),
             _ => host.running.insert((std::process::id(), begin(name.to_owned(), ask)?)).1.clone(),
         };
-        (lookup, host.last_good.clone())
+        (lookup, host.last_good.clone(), host.skipped)
     };
     let fresh = async {
         let found = lookup.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         found.ok_or(io::ErrorKind::Interrupted)?.map_err(|error| io::Error::new(error.kind(), error.to_string()))
     };
-    match last_good {
-        Some(last_good) => Ok(timeout(FRESH_WITHIN, fresh).await.ok().and_then(Result::ok).unwrap_or(last_good)),
-        None => fresh.await,
-    }
+    let mut addresses = match last_good {
+        Some(last_good) => timeout(FRESH_WITHIN, fresh).await.ok().and_then(Result::ok).unwrap_or(last_good),
+        None => fresh.await?,
+    };
+    let first = skipped.checked_rem(addresses.len()).unwrap_or(0);
+    addresses.rotate_left(first);
+    Ok(addresses)
 }
 
 /// Starts a lookup on its own thread, because a runtime's shutdown would wait for a blocking task.
@@ -155,6 +168,15 @@ mod tests {
         answer.send(Ok(at(1))).unwrap();
         for _ in 0..2 {
             assert_eq!(resolve("slow.test", fails).await.unwrap(), at(1));
+        }
+    }
+
+    #[tokio::test]
+    async fn each_address_of_a_name_comes_first_in_turn() {
+        for first in [1, 2, 3, 1] {
+            let addresses = resolve("three.test", |_| Ok([at(1), at(2), at(3)].concat())).await.unwrap();
+            assert_eq!((addresses[0], addresses.len()), (at(first)[0], 3));
+            prefer_next_address("three.test");
         }
     }
 

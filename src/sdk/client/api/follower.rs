@@ -36,6 +36,9 @@ use crate::{
 /// current member sends nothing for a little over three intervals.
 const PROGRESS_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
+/// A proxy answers the pings for a hung member. So behind a proxy, the task asks for a report after
+/// the first of these times, and waits the second for it.
+const PROXIED_SILENCE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(3)];
 /// How long a member may take to establish the watch.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum size of one revision that arrives in parts. No server sends this much. The largest
@@ -212,7 +215,17 @@ impl Follower {
         let asking = ask_for_progress(self.signals.clone(), &requests);
         tokio::pin!(asking);
         let mut silence_max = START_TIMEOUT;
+        // A member that reads history for the watch may be slow to report.
+        let (mut is_current, mut may_ask) = (self.position == Position::Start, false);
         loop {
+            let silent = async {
+                if !may_ask {
+                    return member.progress.silence(silence_max).await;
+                }
+                sleep(PROXIED_SILENCE[0]).await;
+                let _ = requests.try_send(progress_request());
+                member.progress.silence(PROXIED_SILENCE[1]).await;
+            };
             let answer = tokio::select! {
                 biased;
                 answer = answers.next() => match answer {
@@ -222,9 +235,11 @@ impl Follower {
                 },
                 () = &mut out_of_touch => return StreamEnd::Broken(Trouble::member("its health check failed")),
                 never = &mut asking => match never {},
-                () = member.progress.silence(silence_max) => return StreamEnd::Broken(Trouble::member("the watch went silent")),
+                () = silent => return StreamEnd::Broken(Trouble::member("the watch went silent")),
             };
             silence_max = self.progress_interval() * 3 + Duration::from_secs(2);
+            is_current |= matches!(answer.response, Some(Response::Progress(_)));
+            may_ask = is_current && self.options.progress.is_none() && member.is_proxied();
             if let Err(end) = self.take(address, answer, known).await {
                 return end;
             }
@@ -439,10 +454,13 @@ impl Parts {
 async fn ask_for_progress(signals: Arc<Signals>, requests: &mpsc::Sender<v1::WatchRequest>) -> Infallible {
     loop {
         signals.wants_progress.notified().await;
-        let request = Some(v1::watch_request::Request::Progress(v1::WatchProgressRequest {}));
         // Ignore a failed send: the task that reads the answers notices a broken stream.
-        let _ = requests.send(v1::WatchRequest { request }).await;
+        let _ = requests.send(progress_request()).await;
     }
+}
+
+fn progress_request() -> v1::WatchRequest {
+    v1::WatchRequest { request: Some(v1::watch_request::Request::Progress(v1::WatchProgressRequest {})) }
 }
 
 fn stream_end(status: &Status) -> StreamEnd {

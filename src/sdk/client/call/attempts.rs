@@ -124,6 +124,9 @@ impl Dispatcher {
                 Some(Err(status)) => Box::pin(self.verified(&address, classify(&status, plan.subject))).await,
                 None => Verdict::Unknown(Trouble::member(NO_ANSWER)),
             };
+            if matches!(&verdict, Verdict::NotDone(trouble) | Verdict::Unknown(trouble) if trouble.member_failed) {
+                self.unanswered(&address, sent.instant);
+            }
             attempts.record_failure(&address, verdict)?;
         }
     }

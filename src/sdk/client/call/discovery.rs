@@ -167,7 +167,8 @@ impl Dispatcher {
     async fn find_leader(&self) {
         let (mut tried, mut answers) = (Vec::new(), FuturesUnordered::new());
         loop {
-            let next = self.pick(Toward::Home, &tried);
+            let skipped = || self.addresses().into_iter().find(|address| !tried.contains(address));
+            let next = self.pick(Toward::Home, &tried).or_else(skipped);
             let has_more = next.is_some();
             if let Some(address) = next {
                 tried.push(address.clone());
@@ -186,8 +187,9 @@ impl Dispatcher {
     /// Asks a member about its cluster, and notes the result. Returns whether the member knows a
     /// leader, or `None` if the member fails to answer or belongs to another cluster.
     pub(super) async fn probe(&self, address: &Address, consistency: Consistency, time: Duration) -> Option<bool> {
-        let known = self.known();
+        let (known, sent) = (self.known(), Instant::now());
         let Ok(answer) = self.ask_members(address, consistency, time).await else {
+            self.unanswered(address, sent);
             self.rest(address);
             return None;
         };

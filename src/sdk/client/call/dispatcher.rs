@@ -128,6 +128,15 @@ impl Dispatcher {
         self.router.lock().failed(address, Instant::now());
     }
 
+    pub(super) fn was_listed(&self, address: &Address) -> bool {
+        self.router.lock().was_listed(address)
+    }
+
+    /// Whether the cluster has answered at an address that is no member's own.
+    pub(crate) fn has_balancer(&self) -> bool {
+        self.router.lock().has_balancer()
+    }
+
     /// Whether the member has answered within this time.
     pub(super) fn answered_within(&self, address: &Address, time: Duration) -> bool {
         self.router.lock().answered_within(address, time, Instant::now())

@@ -6,6 +6,7 @@
 //! members that serve long-running calls. `binding` distinguishes the client's cluster from others,
 //! and `discovery` finds the leader, and after a restore finds the new cluster. `rollback` notices
 //! a cluster that went back. `turnstile` spreads the streams that resume after a failure.
+//! `indirect` deals with proxies and balancers.
 
 mod attempts;
 mod backoff;
@@ -18,6 +19,7 @@ mod error;
 mod freshness;
 mod health;
 mod ids;
+mod indirect;
 mod patience;
 mod plan;
 mod random;

@@ -8,6 +8,8 @@
 //! - The router avoids a failed member for a period that doubles with each failure. If all members
 //!   are being avoided, the router picks the member whose period ends first.
 //! - A member of another cluster is tried last.
+//! - Behind a balancer, the members' own addresses may be out of reach. The router skips one that
+//!   has failed and has never answered, until the search for the leader gets an answer there.
 //! - If members name different leaders, the router believes the member with the higher Raft term.
 
 use std::time::Duration;
@@ -40,11 +42,15 @@ struct Node {
     foreign: bool,
     /// Whether a member of the client's cluster has ever answered at this address.
     was_own: bool,
+    /// Whether a member list has ever had this address.
+    was_listed: bool,
+    has_answered: bool,
 }
 
 impl Node {
     fn new(address: Address, seed: bool) -> Self {
-        Self { address, seed, failures: 0, rests_until: None, heard: None, foreign: false, was_own: false }
+        let (foreign, was_own, was_listed, has_answered) = Default::default();
+        Self { address, seed, failures: 0, rests_until: None, heard: None, foreign, was_own, was_listed, has_answered }
     }
 
     fn rests(&self, now: Instant) -> bool {
@@ -79,8 +85,10 @@ impl Router {
         let leader = self.leader.as_ref().filter(|_| toward == Toward::Leader);
         let at_leader = self.nodes.iter().find(|node| Some(&node.address) == leader);
         let ring = self.nodes[self.home..].iter().chain(&self.nodes[..self.home]);
-        let open: Vec<&Node> =
-            at_leader.into_iter().chain(ring).filter(|node| !tried.contains(&node.address)).collect();
+        let is_out_of_reach =
+            |node: &Node| !node.seed && !node.has_answered && node.failures > 0 && self.has_balancer();
+        let is_open = |node: &&Node| !tried.contains(&node.address) && !is_out_of_reach(node);
+        let open: Vec<&Node> = at_leader.into_iter().chain(ring).filter(is_open).collect();
         let awake = open.iter().find(|node| !node.foreign && !node.rests(now));
         let next = awake.or_else(|| open.iter().min_by_key(|node| (node.foreign, node.rests_until)));
         next.map(|node| node.address.clone())
@@ -100,6 +108,17 @@ impl Router {
 
     pub(crate) fn was_own(&self, address: &Address) -> bool {
         self.nodes.iter().any(|node| node.was_own && node.address == *address)
+    }
+
+    /// Whether this is a member's own address. Any other may be a balancer, or a name for several
+    /// members.
+    pub(crate) fn was_listed(&self, address: &Address) -> bool {
+        self.nodes.iter().any(|node| node.was_listed && node.address == *address)
+    }
+
+    /// Whether the cluster has answered at an address that is no member's own.
+    pub(crate) fn has_balancer(&self) -> bool {
+        self.nodes.iter().any(|node| node.was_own && !node.was_listed)
     }
 
     /// Forgets the leader and the Raft term. Called after a move to another cluster, because terms
@@ -122,6 +141,7 @@ impl Router {
             node.failures = 0;
             node.rests_until = None;
             node.heard = Some(now);
+            node.has_answered = true;
         }
     }
 
@@ -169,8 +189,8 @@ impl Router {
         self.nodes.retain(|node| node.seed || members.contains(&node.address));
         for address in members {
             match self.node(&address) {
-                Some(node) => node.was_own = true,
-                None => self.nodes.push(Node { was_own: true, ..Node::new(address, false) }),
+                Some(node) => (node.was_own, node.was_listed) = (true, true),
+                None => self.nodes.push(Node { was_own: true, was_listed: true, ..Node::new(address, false) }),
             }
         }
         self.home = self.nodes.iter().position(|node| Some(&node.address) == home.as_ref()).unwrap_or(0);
@@ -258,6 +278,20 @@ mod tests {
         assert!(router.outdated(6) && !router.outdated(5));
         router.failed(&at("a"), now);
         assert_eq!(router.leader(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn behind_a_balancer_an_address_that_never_answered_costs_one_attempt() {
+        let now = Instant::now();
+        let mut router = Router::new(addresses(&["balancer"]), 0);
+        router.answered_from(&at("balancer"), Origin::Own, now);
+        router.learn(1, addresses(&["a"]), Some(at("a")));
+        assert_eq!(pick(&router, Toward::Leader, &[], now), Some(at("a")));
+        router.failed(&at("a"), now);
+        assert_eq!(pick(&router, Toward::Leader, &["balancer"], now + REST_MAX), None);
+        router.answered(&at("a"), now);
+        router.failed(&at("a"), now);
+        assert_eq!(pick(&router, Toward::Leader, &["balancer"], now), Some(at("a")));
     }
 
     #[test]

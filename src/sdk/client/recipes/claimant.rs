@@ -181,7 +181,9 @@ impl Claimant {
     fn queue_wait(&self) -> QueueWait<'_> {
         let Self { request, session, claims, began, .. } = self;
         let queued = claims.iter().any(|claim| !claim.owner);
-        QueueWait { name: request.label(), client: &request.client, session, bound: request.left(*began), queued }
+        let (names, suffix) = (request.locks.iter().map(|(name, _)| name.clone()).collect(), self.suffix.clone());
+        let bound = request.left(*began);
+        QueueWait { name: request.label(), client: &request.client, session, bound, queued, names, suffix }
     }
 
     fn is_granted(&self) -> bool {

@@ -183,12 +183,20 @@ impl ObserverTask {
         let dispatcher = Arc::clone(&self.dispatcher);
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
+        let mut reads =
+            Box::pin(futures::stream::repeat(self.name.clone()).then(|name| read(&dispatcher, address, name)));
         let mut began = false;
         loop {
             let answer = tokio::select! {
                 biased;
                 answer = answers.next() => answer,
                 () = &mut out_of_touch => return Verdict::Unknown(Trouble::member("its health check failed")),
+                Some(answer) = reads.next() => {
+                    if let Some(answer) = answer {
+                        self.view(leader_view(answer)).await;
+                    }
+                    continue;
+                }
             };
             let verdict = match answer {
                 Some(Ok(answer)) => match self.dispatcher.heard(address, answer.header).await {
@@ -229,4 +237,11 @@ impl ObserverTask {
         self.last = Some(view.clone());
         let _ = self.views.send(Ok(view)).await;
     }
+}
+
+/// Reads the leader when that is next due, in case a proxy has sent the stream to a hung member.
+async fn read(dispatcher: &Arc<Dispatcher>, address: &Address, name: Bytes) -> Option<v1::ElectionLeaderResponse> {
+    dispatcher.read_due(address).await;
+    let consistency = v1::Consistency::Stale.into();
+    dispatcher.read_beside(v1::ElectionLeaderRequest { name, consistency, min_revision: 0 }).await
 }

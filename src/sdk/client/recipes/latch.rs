@@ -331,7 +331,9 @@ async fn campaign_forever(shared: &Shared) -> Error {
 async fn campaign_once(shared: &Shared) -> Result<()> {
     let client = &shared.client;
     let session = client.open_session(shared.options.clone()).await?;
-    let wait = QueueWait { name: shared.name.clone(), client, session: &session, bound: None, queued: false };
+    let (name, suffix) = (shared.name.clone(), shared.suffix.clone());
+    let wait =
+        QueueWait { names: vec![name.clone()], name, suffix, client, session: &session, bound: None, queued: false };
     let request = |wait_ms, attempt| v1::ElectionCampaignRequest {
         name: shared.name.clone(),
         session_id: session.id(),

@@ -6,6 +6,10 @@
 //! client leaves the old call open too, because cancelling the old call would make that member
 //! withdraw the claim.
 //!
+//! An HTTP proxy cuts a silent call after about a minute, which would withdraw the claim too. So
+//! behind a proxy, the client repeats the call regularly, and cancels only the oldest. It also reads
+//! the lock's owners, and repeats the call if a hung member keeps the grant back.
+//!
 //! **Only the newest call's answer counts**, because of members before feature level 5. They store
 //! a claim's highest attempt number, and withdraw the claim if that attempt is cancelled.
 //!
@@ -14,10 +18,16 @@
 //! granted. Instead, the client makes one more call with a higher number, and waits for that call's
 //! answer.
 
-use std::time::Duration;
+use std::{
+    collections::VecDeque,
+    future::{pending, poll_fn},
+    task::Poll,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, future::OptionFuture, stream::FuturesUnordered};
+use futures::{FutureExt as _, future::BoxFuture, future::OptionFuture};
+use ringfence_proto::v1;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::{
@@ -35,7 +45,12 @@ const BOUND_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// without first checking the member's health.
 const CONTENTION_AGE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of concurrent open calls for one wait.
-const OPEN_MAX: usize = 3;
+const OPEN_MAX: usize = 4;
+/// Behind a proxy, a wait repeats its call after two TTLs or this long. Each call then ends within
+/// 48 s, before haproxy or nginx would cut it.
+const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(12);
+/// After an older call has reported the grant, the newest has this long to do the same.
+const CONFIRMATION_TIME: Duration = Duration::from_millis(100);
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
@@ -47,7 +62,13 @@ pub(crate) struct QueueWait<'a> {
     pub(crate) bound: Option<Duration>,
     /// The cluster has just reported that the claim is queued behind other claims.
     pub(crate) queued: bool,
+    /// The names of the claims. Empty if the call makes no claim.
+    pub(crate) names: Vec<Bytes>,
+    pub(crate) suffix: Bytes,
 }
+
+/// A wait's open calls, oldest first.
+type OpenCalls<'a, A> = VecDeque<BoxFuture<'a, EndedCall<A>>>;
 
 struct EndedCall<A> {
     number: u64,
@@ -60,8 +81,8 @@ enum Turn<A> {
     Failed(Error),
     OutOfTime,
     AskAgain,
-    /// An older call reported the grant, so the client must ask again; see the module's comment.
-    Overtaken,
+    /// Nothing has failed, but the wait needs a newer call; see the module's comment.
+    Repeat,
 }
 
 impl QueueWait<'_> {
@@ -72,7 +93,7 @@ impl QueueWait<'_> {
         let deadline = self.bound.map(|bound| Instant::now() + bound);
         let mut backoff = Backoff::new(&dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
-        let mut open: FuturesUnordered<BoxFuture<'_, EndedCall<Q::Answer>>> = FuturesUnordered::new();
+        let mut open = OpenCalls::new();
         let (mut number, mut cause) = (0, Cause::default());
         loop {
             let left = left(deadline);
@@ -91,7 +112,11 @@ impl QueueWait<'_> {
             let bound_ms = left.map_or(0, |left| millis(left).max(1));
             let call = self.ask(address.clone(), request(bound_ms, number), left.map(|left| left + GRACE));
             let asked = address.clone();
-            open.push(call.map(move |result| EndedCall { number, address: asked, result }).boxed());
+            open.push_back(call.map(move |result| EndedCall { number, address: asked, result }).boxed());
+            if open.len() > OPEN_MAX {
+                // Any other call would withdraw the claim for the older calls too.
+                open.pop_front();
+            }
             match self.turn(&mut open, number, &address, deadline, &mut cause).await {
                 Turn::Granted(answer) => return Ok(answer),
                 Turn::Failed(error) => return Err(error),
@@ -103,11 +128,10 @@ impl QueueWait<'_> {
                     let is_recent = self.queued && self.bound.is_some_and(|bound| bound < CONTENTION_AGE_MAX);
                     return Err(self.timed_out(is_recent || dispatcher.in_touch(&address).await, &cause));
                 }
-                Turn::AskAgain if open.len() >= OPEN_MAX => open.clear(),
                 Turn::AskAgain => {}
-                Turn::Overtaken => {
-                    tracing::debug!("an older call got the grant; confirming it with a new call");
+                Turn::Repeat => {
                     tried.clear();
+                    backoff.reset();
                 }
             }
         }
@@ -133,10 +157,10 @@ impl QueueWait<'_> {
     }
 
     /// Waits for the first of these: a response, the end of the session, a failed health check of
-    /// the member, or the deadline.
+    /// the member, a reason to repeat the call, or the deadline.
     async fn turn<A>(
         &self,
-        open: &mut FuturesUnordered<BoxFuture<'_, EndedCall<A>>>,
+        open: &mut OpenCalls<'_, A>,
         newest: u64,
         address: &Address,
         deadline: Option<Instant>,
@@ -145,6 +169,8 @@ impl QueueWait<'_> {
         let dispatcher = self.client.dispatcher();
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
+        let mut must_repeat = Box::pin(self.must_repeat(address));
+        let mut confirm_by = None;
         loop {
             let ended = tokio::select! {
                 biased;
@@ -152,7 +178,9 @@ impl QueueWait<'_> {
                     return Turn::Failed(Error::SessionLost { session: self.session.id() });
                 }
                 Some(()) = OptionFuture::from(deadline.map(|end| sleep_until(end + GRACE))) => return Turn::OutOfTime,
-                Some(ended) = open.next() => ended,
+                ended = next_ended(open) => ended,
+                Some(()) = OptionFuture::from(confirm_by.map(sleep_until)) => return Turn::Repeat,
+                () = &mut must_repeat => return Turn::Repeat,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("its health check failed"));
                     return Turn::AskAgain;
@@ -160,23 +188,62 @@ impl QueueWait<'_> {
             };
             match ended.result {
                 Ok(answer) if ended.number == newest => return Turn::Granted(answer),
-                Ok(_) => return Turn::Overtaken,
-                Err(Verdict::Final(error)) => {
-                    if ended.number == newest || open.is_empty() {
-                        let is_late = matches!(error, Error::Timeout { .. });
-                        return if is_late { Turn::OutOfTime } else { Turn::Failed(error) };
-                    }
-                }
+                Ok(_) => confirm_by = confirm_by.or(Some(Instant::now() + CONFIRMATION_TIME)),
+                // A proxy has cut an older call, or a member has failed that the wait has left.
+                Err(_) if ended.number != newest => {}
+                Err(Verdict::Final(Error::Timeout { .. })) => return Turn::OutOfTime,
+                Err(Verdict::Final(error)) => return Turn::Failed(error),
                 Err(Verdict::NotDone(trouble) | Verdict::Unknown(trouble)) => {
                     tracing::debug!(address = %ended.address, message = %trouble.message, "the wait changes members");
                     dispatcher.failed(&ended.address, &trouble);
                     cause.note(&ended.address, &trouble);
-                    if ended.number == newest || open.is_empty() {
-                        return Turn::AskAgain;
-                    }
+                    return Turn::AskAgain;
                 }
             }
         }
+    }
+
+    /// Waits until a proxy might soon cut the call at this address, or until a read shows the grant
+    /// that the call hasn't reported.
+    async fn must_repeat(&self, address: &Address) {
+        if self.names.is_empty() {
+            return pending().await;
+        }
+        let dispatcher = self.client.dispatcher();
+        let pause = (self.session.ttl() * 2).min(REPEAT_PAUSE_MAX);
+        let is_old = async {
+            sleep(pause).await;
+            while !dispatcher.member(address).is_proxied() {
+                sleep(pause).await;
+            }
+        };
+        let is_granted = async {
+            dispatcher.read_due(address).await;
+            while Box::pin(self.owns_all()).await != Some(true) {
+                dispatcher.read_due(address).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = is_old => {}
+            () = is_granted => {}
+        }
+    }
+
+    /// Whether a stale read shows the claims as owners. This is only a hint, never a grant.
+    async fn owns_all(&self) -> Option<bool> {
+        let (dispatcher, consistency) = (self.client.dispatcher(), v1::Consistency::Stale.into());
+        for name in &self.names {
+            let read = |limit| v1::LockDescribeRequest { name: name.clone(), limit, consistency, min_revision: 0 };
+            let mut lock = dispatcher.read_beside(read(1)).await?;
+            if lock.owner_count > 1 {
+                lock = dispatcher.read_beside(read(lock.owner_count.min(1000) as u32)).await?;
+            }
+            if !lock.owners.iter().any(|owner| owner.session_id == self.session.id() && owner.suffix == self.suffix) {
+                return Some(false);
+            }
+        }
+        Some(true)
     }
 
     fn timed_out(&self, is_contended: bool, cause: &Cause) -> Error {
@@ -188,6 +255,20 @@ impl QueueWait<'_> {
             None => unanswered(&self.name, "no answer from a member with a majority"),
         }
     }
+}
+
+/// Waits until a call ends, and removes it. Newer calls come first. Cancel safe.
+async fn next_ended<A>(open: &mut OpenCalls<'_, A>) -> EndedCall<A> {
+    poll_fn(|context| {
+        for index in (0..open.len()).rev() {
+            if let Poll::Ready(ended) = open[index].poll_unpin(context) {
+                open.remove(index);
+                return Poll::Ready(ended);
+            }
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// The error of a wait that timed out behind other claims.

@@ -16,7 +16,8 @@ use crate::{
 /// and returns that waiter's claim. Cancel safe.
 pub(super) async fn successor(session: &Session, leader: &Claim, after: Duration) -> Result<Claim> {
     let (name, token, after_ms) = (&leader.name, leader.token, millis(after));
-    let wait = QueueWait { name: name.clone(), client: session.client(), session, bound: None, queued: false };
+    let (client, (names, suffix)) = (session.client(), Default::default());
+    let wait = QueueWait { name: name.clone(), client, session, bound: None, queued: false, names, suffix };
     match wait.granted(|_, _| v1::ElectionAwaitSuccessorRequest { name: name.clone(), token, after_ms }).await {
         Ok(answer) => claim_in(answer.successor, "await successor"),
         Err(Error::NotHeld { message, .. }) => Err(Error::NotHeld { token, message }),

@@ -42,6 +42,9 @@ const SESSIONS_PER_MESSAGE_MAX: usize = 1000;
 /// the smallest TTL in the message.
 const ANSWER_TIME_MIN: Duration = Duration::from_millis(150);
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(3);
+/// The upper bound behind a proxy or a balancer, where each new stream may meet the same hung
+/// member.
+const INDIRECT_ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 /// An overdue stream stays open at most this long, which bounds their number in an outage.
 const LATENESS_MAX: Duration = Duration::from_secs(30);
 
@@ -215,10 +218,12 @@ impl Renewer {
             }
         }
         let (sender, receiver) = mpsc::channel(16);
-        self.send_due(&sender);
+        let opened = Instant::now();
+        self.send_due(address, &sender);
         let mut answers = self.open(address, receiver);
         loop {
-            let full = self.schedule.earliest().is_some_and(|due| due <= Instant::now()) && !self.send_due(&sender);
+            let full =
+                self.schedule.earliest().is_some_and(|due| due <= Instant::now()) && !self.send_due(address, &sender);
             let Some(wake) = self.next_wake(full) else {
                 return StreamEnd::Idle;
             };
@@ -256,6 +261,7 @@ impl Renewer {
                 () = sleep_until(wake) => {
                     let now = Instant::now();
                     if self.pending.values().any(|pending| pending.answer_by <= now) {
+                        self.dispatcher.unanswered(address, opened);
                         self.keep_listening(address.clone(), sender.clone(), answers);
                         return StreamEnd::Broken(Trouble::member("a renewal was not answered in time"));
                     }
@@ -295,8 +301,10 @@ impl Renewer {
 
     /// Sends the renewals that are due now or soon. Returns false if the stream is full; the unsent
     /// renewals then stay due.
-    fn send_due(&mut self, sender: &Requests) -> bool {
+    fn send_due(&mut self, address: &Address, sender: &Requests) -> bool {
         self.drop_lost();
+        let is_indirect = self.dispatcher.has_balancer() || self.dispatcher.member(address).is_proxied();
+        let answer_time_max = if is_indirect { INDIRECT_ANSWER_TIME_MAX } else { ANSWER_TIME_MAX };
         let now = Moment::now();
         let due: Vec<SessionId> = self
             .leases
@@ -317,7 +325,7 @@ impl Renewer {
                 self.schedule.set(*id, now.instant + renewal_period(ttl));
                 ttl_min = ttl_min.min(ttl);
             }
-            let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, ANSWER_TIME_MAX);
+            let answer_by = now.instant + (ttl_min / 3).clamp(ANSWER_TIME_MIN, answer_time_max);
             permit.send(v1::SessionRenewRequest { session_ids: ids.to_vec(), request: self.messages });
             self.pending.insert(self.messages, Pending { sent: now, answer_by, ids: ids.to_vec() });
         }

@@ -75,7 +75,8 @@ pub(crate) struct Member {
     address: Address,
     dialer: Dialer,
     links: Links,
-    short: Channel,
+    /// The connection for short calls, and when it was created.
+    short: Mutex<(Channel, Instant)>,
     long: Mutex<VecDeque<SharedConnection>>,
 }
 
@@ -108,7 +109,7 @@ impl Member {
             bulk: Mutex::default(),
             address,
             dialer,
-            short,
+            short: Mutex::new((short, Instant::now())),
             long: Mutex::default(),
         }
     }
@@ -129,6 +130,27 @@ impl Member {
     /// Makes later large calls use a new connection, since the present one may be dead.
     pub(crate) fn note_silence(&self) {
         *self.bulk.lock() = None;
+    }
+
+    /// Whether an HTTP proxy seems to be in between, since links don't pass one.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.links.are_missing()
+    }
+
+    /// Makes later calls use new connections, to the name's next address. Does nothing if that has
+    /// happened since `sent`, when the unanswered call was sent. Open calls continue.
+    pub(crate) fn dial_again(&self, sent: Instant) {
+        {
+            let mut short = self.short.lock();
+            if short.1 > sent {
+                return;
+            }
+            *short = (self.dialer.channel(endpoint(&self.address, SHORT_WINDOW_BYTES), &self.progress), Instant::now());
+        }
+        Lookup::prefer_next_address(&self.address);
+        self.links.retire();
+        self.long.lock().clear();
+        self.note_silence();
     }
 
     fn bulk(&self) -> Channel {
@@ -161,7 +183,7 @@ impl Member {
                 let ahead = self.uploads.load(Ordering::Relaxed) as u64;
                 (self.bulk(), timeout + Duration::from_secs(ahead) / UPLOAD_BYTES_PER_SECOND_MIN)
             } else {
-                (self.short.clone(), timeout)
+                (self.channel(), timeout)
             };
             let over_grpc = |request, caller| over_grpc(channel.clone(), request, Some(timeout), caller);
             dial::send(&self.address, request, over_grpc).await
@@ -210,7 +232,7 @@ impl Member {
 
     /// The connection for short calls, which low-volume streams may also use.
     pub(crate) fn channel(&self) -> Channel {
-        self.short.clone()
+        self.short.lock().0.clone()
     }
 
     /// Reserves a slot for a long gRPC call, on a new connection if necessary.

@@ -69,6 +69,8 @@ impl Lookup {
         Self
     }
 
+    pub(super) fn prefer_next_address(_address: &Address) {}
+
     pub(super) fn is_running(&self) -> bool {
         false
     }

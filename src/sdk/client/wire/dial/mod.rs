@@ -124,6 +124,10 @@ impl Lookup {
         Self(name.map(str::to_owned).map(|name| tokio::spawn(async move { lookup::prepare(&name).await })))
     }
 
+    pub(super) fn prefer_next_address(address: &Address) {
+        lookup::prefer_next_address(address.uri().host().unwrap_or_default());
+    }
+
     pub(super) fn is_running(&self) -> bool {
         self.0.as_ref().is_some_and(|task| !task.is_finished())
     }

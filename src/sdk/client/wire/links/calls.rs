@@ -86,6 +86,13 @@ impl Multiplexer {
         }
     }
 
+    /// Makes later calls use a new link. Open calls still get their answers.
+    pub(super) fn retire(&self) {
+        if let Some(stream) = self.newest.lock().take() {
+            stream.close();
+        }
+    }
+
     /// Returns the open stream, or starts a new one. Returns `None` if the member doesn't support
     /// links. Must be called within the runtime.
     fn stream(&self) -> Option<Arc<CallStream>> {
@@ -112,9 +119,7 @@ impl Multiplexer {
 
 impl Drop for Multiplexer {
     fn drop(&mut self) {
-        if let Some(stream) = &*self.newest.lock() {
-            stream.close();
-        }
+        self.retire();
     }
 }
 

@@ -64,6 +64,15 @@ impl Links {
         }
     }
 
+    pub(super) fn are_missing(&self) -> bool {
+        self.opener.found_none()
+    }
+
+    /// Makes later calls use a new link.
+    pub(super) fn retire(&self) {
+        self.calls.retire();
+    }
+
     /// Makes a call. `None` means that the call definitely didn't run, and must be made over gRPC.
     /// Dropping the future cancels the call at the member too.
     pub(super) async fn ask<Q: UnaryRequest>(

@@ -56,6 +56,11 @@ impl Opener {
         Ok(wire)
     }
 
+    /// Whether the last dial found no links. Starts no recheck.
+    pub(super) fn found_none(&self) -> bool {
+        self.missing.lock().is_some()
+    }
+
     /// Returns false while the member is known not to support links. Rechecks run in the
     /// background, because a proxy that never answers would otherwise delay a call by a second.
     /// Must be called within the runtime.
