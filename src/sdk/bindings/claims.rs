@@ -18,6 +18,8 @@ use crate::{
 
 /// Pause before a candidate tries again, so that quick failures don't make it spin.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(500);
+/// A candidate logs its failures at most this often.
+const REPORT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The arguments that are common to locks, sets of locks, elections and `once` jobs.
 struct Request {
@@ -111,7 +113,8 @@ pub async fn lock_all(mut arguments: Arguments) -> Result<Value> {
     request.hold(timeout).await
 }
 
-/// Waits for leadership, and keeps retrying during outages. Returns null once the client is closed.
+/// Waits for leadership, and outlasts outages and stale tokens. Returns null once the client is
+/// closed.
 pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     let elected = async {
         let (name, Request { connection, mut lock, .. }) = Request::named(&mut arguments)?;
@@ -132,10 +135,14 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
 }
 
 async fn acquire_through_outages(name: &[u8], lock: Lock) -> Result<Box<LockGuard>> {
+    let mut reported = None;
     loop {
         match lock.clone().acquire().await {
-            Err(error) if error.is_transient() || is_interruption(&error) => {
-                tracing::warn!(election = ?String::from_utf8_lossy(name), %error, "the candidate tries again");
+            Err(error) if !error.is_permanent() => {
+                if reported.is_none_or(|at: Instant| at.elapsed() > REPORT_PAUSE) {
+                    tracing::warn!(election = ?String::from_utf8_lossy(name), %error, "the candidate tries again");
+                    reported = Some(Instant::now());
+                }
                 sleep(CAMPAIGN_PAUSE).await;
             }
             granted => return Ok(Box::new(granted?)),

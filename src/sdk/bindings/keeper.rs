@@ -4,9 +4,9 @@
 //! then reports the loss to the program at once, but releases the lock only after the [`Work`] has
 //! ended.
 
-use std::{future::pending, pin::pin, sync::Arc, time::Duration};
+use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
-use futures::future::select_all;
+use futures::{FutureExt as _, future::select_all};
 use parking_lot::Mutex;
 use ringfence_client::{Error, LockGuard, Loss, OnceRun, Session};
 use tokio::{
@@ -22,6 +22,7 @@ use crate::{
 const LAPSED: &str = "its lease ran out before the cluster confirmed a renewal";
 const HELD_TOO_LONG: &str = "it was held for longer than its limit";
 const YIELDED: &str = "it took too long to yield to a candidate with a higher priority";
+const PANICKED: &str = "the task that watches it has panicked";
 pub const CLIENT_CLOSED: &str = "its client was closed";
 pub const SESSION_ENDED: &str = "its session was closed, or expired";
 pub const REVOKED: &str = "it was released by force, or its session ended";
@@ -147,13 +148,16 @@ impl Keeper {
             biased;
             end = self.state.ended() => end,
             cause = first_ending(&mut self.endings) => End::Lost(cause),
-            loss = owned.lost() => End::Lost(match loss {
-                Loss::Lapsed => LAPSED,
-                Loss::Revoked => REVOKED,
-                Loss::HeldTooLong => HELD_TOO_LONG,
-                _ => SESSION_ENDED,
+            loss = AssertUnwindSafe(owned.lost()).catch_unwind() => End::Lost(match loss {
+                Ok(Loss::Lapsed) => LAPSED,
+                Ok(Loss::Revoked) => REVOKED,
+                Ok(Loss::HeldTooLong) => HELD_TOO_LONG,
+                Ok(_) => SESSION_ENDED,
+                Err(_) => PANICKED,
             }),
-            () = owned.hand_over(&self.state) => End::Lost(YIELDED),
+            yielded = AssertUnwindSafe(owned.hand_over(&self.state)).catch_unwind() => {
+                End::Lost(if yielded.is_ok() { YIELDED } else { PANICKED })
+            }
         });
         self.session.lock().take();
         let is_set = matches!(&owned, Owned::Lock(guard, _) if guard.claims().len() > 1);

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     call::{
         Backoff, Cause, Dispatcher, Distrust, Error, Known, Origin, Result, Revision, Subject, Toward, Trouble, Turn,
-        Verdict, classify,
+        Verdict, caught, classify,
     },
     wire::{Address, millis},
 };
@@ -139,7 +139,9 @@ impl Follower {
         tokio::select! {
             biased;
             () = items.closed() => {}
-            () = self.follow() => {}
+            ended = caught(self.follow()) => if let Err(error) = ended {
+                drop(items.send(Err(error)).await);
+            },
         }
     }
 

@@ -17,6 +17,7 @@ use super::{
     binding::Origin,
     dispatcher::Dispatcher,
     error::Error,
+    panics::caught,
     router::Toward,
     verdict::{Trouble, Verdict},
 };
@@ -156,7 +157,7 @@ impl Dispatcher {
         }
         let dispatcher = Arc::clone(self);
         tokio::spawn(async move {
-            dispatcher.find_leader().await;
+            let _ = caught(dispatcher.find_leader()).await;
             let mut refresh = dispatcher.refresh.lock();
             refresh.running = false;
             refresh.last = Some(Instant::now());

@@ -18,7 +18,10 @@ use tokio_stream::StreamExt as _;
 
 use crate::{
     api::{Claim, LeaderView, copy, leader_view},
-    call::{Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Turn, Verdict, classify},
+    call::{
+        Backoff, Dispatcher, Result, Safety, SessionId, Subject, Token, Toward, Trouble, Turn, Verdict, caught,
+        classify,
+    },
     session::Client,
     wire::Address,
 };
@@ -135,7 +138,9 @@ impl ObserverTask {
         tokio::select! {
             biased;
             () = views.closed() => {}
-            () = self.observe() => {}
+            ended = caught(self.observe()) => if let Err(error) = ended {
+                drop(views.send(Err(error)).await);
+            },
         }
     }
 

@@ -16,9 +16,12 @@ use super::{
 };
 use crate::{
     api::{Claim, claim_in, copy},
-    call::{Backoff, Error, Result, Token},
+    call::{Backoff, Error, Result, Token, caught},
     session::{Client, Session, SessionOptions},
 };
+
+/// A campaign that has waited this long wasn't refused.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The settings of a candidate. From [`Client::latch`].
 #[derive(Clone, Debug)]
@@ -78,6 +81,7 @@ impl LatchBuilder {
             value: Mutex::new(self.value),
             candidacy: Observable::new(Candidacy::Waiting),
             closing: Observable::new(false),
+            obstacle: Mutex::default(),
         });
         tokio::spawn(run_candidate(shared.clone()));
         LeaderLatch { shared }
@@ -103,7 +107,8 @@ pub enum LatchState {
 }
 
 /// A candidate that campaigns until it is closed or dropped. If the latch loses its leadership or
-/// its claim, it campaigns again with a new session.
+/// its claim, it campaigns again with a new session. Only a [permanent](Error::is_permanent) error
+/// ends it. It logs other errors, and [`LeaderLatch::obstacle`] returns them.
 ///
 /// Leadership ends with the session's lease; see [`Session::remaining`]. The lease ends in the
 /// client before it ends in the cluster. So two latches never lead at once, as long as clock rates
@@ -123,6 +128,7 @@ struct Shared {
     value: Mutex<Bytes>,
     candidacy: Observable<Candidacy>,
     closing: Observable<bool>,
+    obstacle: Mutex<Option<Error>>,
 }
 
 #[derive(Clone, Debug)]
@@ -197,6 +203,12 @@ impl LeaderLatch {
     /// Returns the latch's current state.
     pub fn state(&self) -> LatchState {
         self.shared.candidacy.get().state()
+    }
+
+    /// The error that keeps the latch from campaigning, such as a stale token or an outage. `None`
+    /// while the latch leads or waits its turn.
+    pub fn obstacle(&self) -> Option<Error> {
+        self.shared.obstacle.lock().clone()
     }
 
     /// Streams the current state and each change. A slow reader sees only the newest state. If two
@@ -313,13 +325,18 @@ async fn run_candidate(shared: Arc<Shared>) {
 async fn campaign_forever(shared: &Shared) -> Error {
     let mut backoff = Backoff::new(&shared.client.dispatcher().retry);
     loop {
-        match campaign_once(shared).await {
+        let ended = caught(campaign_once(shared)).await.and_then(|ended| ended);
+        // End the old leadership before the next session is opened.
+        shared.advance(Candidacy::Waiting);
+        match ended {
             Ok(()) => backoff.reset(),
-            Err(error @ (Error::Refused { .. } | Error::Protocol { .. } | Error::InvalidArgument { .. })) => {
-                return error;
-            }
+            Err(error) if error.is_permanent() => return error,
             Err(error) => {
-                tracing::debug!(%error, "the candidate campaigns again");
+                let earlier = shared.obstacle.lock().replace(error.clone());
+                if earlier.is_none_or(|earlier| earlier.kind() != error.kind()) {
+                    let election = String::from_utf8_lossy(&shared.name);
+                    let _ = caught(async { tracing::warn!(%election, %error, "the candidate tries again") }).await;
+                }
                 sleep(backoff.pause()).await;
             }
         }
@@ -342,7 +359,18 @@ async fn campaign_once(shared: &Shared) -> Result<()> {
         wait_ms,
         attempt,
     };
-    let claim = claim_in(wait.granted(request).await?.claim, "campaign")?;
+    let queued = async {
+        sleep(REFUSAL_TIME_MAX).await;
+        shared.obstacle.lock().take();
+        std::future::pending().await
+    };
+    let granted = tokio::select! {
+        biased;
+        granted = wait.granted(request) => granted?,
+        never = queued => never,
+    };
+    shared.obstacle.lock().take();
+    let claim = claim_in(granted.claim, "campaign")?;
     let leading = Candidacy::Leading { session: session.clone(), claim: claim.clone() };
     shared.advance(leading);
     let bookmark = Bookmark::default();
@@ -351,8 +379,6 @@ async fn campaign_once(shared: &Shared) -> Result<()> {
         _ = session.lost() => {}
         () = revoked(client, &claim, &bookmark) => {}
     }
-    // End the old leadership before the next session is opened.
-    shared.advance(Candidacy::Waiting);
     Ok(())
 }
 

@@ -32,7 +32,7 @@ use super::{
     schedule::Schedule,
 };
 use crate::{
-    call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, classify},
+    call::{Backoff, Dispatcher, Moment, Origin, SessionId, Subject, Toward, Trouble, Verdict, caught, classify},
     wire::Address,
 };
 
@@ -122,7 +122,22 @@ impl Renewer {
         }
     }
 
+    /// Renews sessions until the client is gone. Starts over after a panic.
     pub(crate) async fn run(mut self) {
+        while caught(self.renew_all()).await.is_err() {
+            sleep(self.backoff.pause()).await;
+            self.renew_now();
+        }
+    }
+
+    fn renew_now(&mut self) {
+        self.late.clear();
+        self.tried.clear();
+        self.pending.clear();
+        self.leases.keys().for_each(|id| self.schedule.set(*id, Instant::now()));
+    }
+
+    async fn renew_all(&mut self) {
         loop {
             if self.leases.is_empty() {
                 self.late.clear();
@@ -138,11 +153,7 @@ impl Renewer {
             match self.serve(&address).await {
                 StreamEnd::Ended => return,
                 StreamEnd::Idle => {}
-                StreamEnd::Moved => {
-                    self.late.clear();
-                    self.tried.clear();
-                    self.leases.keys().for_each(|id| self.schedule.set(*id, Instant::now()));
-                }
+                StreamEnd::Moved => self.renew_now(),
                 StreamEnd::Broken(trouble) => {
                     tracing::debug!(%address, message = %trouble.message, "renewals move to another member");
                     self.dispatcher.failed(&address, &trouble);

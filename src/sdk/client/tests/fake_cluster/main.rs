@@ -8,6 +8,7 @@ mod levels;
 mod limits;
 mod links;
 mod patience;
+mod persistence;
 mod proclaiming;
 mod retries;
 mod waits;
