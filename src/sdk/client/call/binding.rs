@@ -56,6 +56,8 @@ pub(super) struct Binding {
     is_used: bool,
     /// Whether the cluster has named a leader, or has taken a write.
     pub(super) had_leader: bool,
+    /// The feature level in the last member list, or 0.
+    pub(super) level: u32,
 }
 
 /// The client's knowledge of its cluster at one moment.
@@ -118,7 +120,7 @@ impl Binding {
         if (self.own, self.moves) != (known.own, known.moves) {
             return false;
         }
-        (self.own, self.revision) = (Some(Identity::of(header)), 0);
+        (self.own, self.revision, self.level) = (Some(Identity::of(header)), 0, 0);
         self.moves += u64::from(self.is_used);
         true
     }

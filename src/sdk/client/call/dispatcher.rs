@@ -159,6 +159,11 @@ impl Dispatcher {
         self.binding.lock().known()
     }
 
+    /// A feature level that the cluster has reached.
+    pub(crate) fn level(&self) -> u32 {
+        self.binding.lock().level
+    }
+
     /// Records that the client's cluster has a leader.
     pub(super) fn note_leader(&self) {
         self.binding.lock().had_leader = true;
@@ -233,6 +238,7 @@ impl Dispatcher {
         if self.binding.lock().origin(answer.header.as_ref()).is_foreign() {
             return false;
         }
+        self.binding.lock().level = answer.level;
         if answer.leader != 0 {
             self.note_leader();
         }

@@ -130,8 +130,9 @@ impl Error {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })
     }
 
-    /// Whether the same call will fail however the cluster changes, as with an invalid name. A stale
-    /// token, a missing right and a full cluster aren't permanent, so candidates outlast them.
+    /// Whether the same call will fail however the cluster changes, as with an invalid name. A
+    /// stale token, a missing right and a full cluster aren't permanent, so candidates outlast
+    /// them.
     pub fn is_permanent(&self) -> bool {
         match self {
             // The other limits are counts, such as that of sessions.

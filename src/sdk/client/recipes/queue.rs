@@ -7,16 +7,13 @@
 //! withdraw the claim.
 //!
 //! An HTTP proxy cuts a silent call after about a minute, which would withdraw the claim too. So
-//! behind a proxy, the client repeats the call regularly, and cancels only the oldest. It also reads
-//! the lock's owners, and repeats the call if a hung member keeps the grant back.
+//! behind a proxy, the client repeats the call regularly, and cancels only the oldest. It also
+//! reads the lock's owners, and repeats the call if a hung member keeps the grant back.
 //!
-//! **Only the newest call's answer counts**, because of members before feature level 5. They store
-//! a claim's highest attempt number, and withdraw the claim if that attempt is cancelled.
-//!
-//! Suppose that an older call reports the grant while the newest call is still open. If the client
-//! accepted that answer, it would cancel the newest call, and so withdraw the claim that was just
-//! granted. Instead, the client makes one more call with a higher number, and waits for that call's
-//! answer.
+//! **Below feature level 5, only the newest call's answer counts.** Members of that time store a
+//! claim's highest attempt number, and withdraw the claim if that attempt is cancelled. If the
+//! client accepted an older call's grant, it would cancel the newest call, and so withdraw the
+//! claim. Instead, it makes one more call, in case the newest is at a hung member.
 
 use std::{
     collections::VecDeque,
@@ -49,8 +46,8 @@ const OPEN_MAX: usize = 4;
 /// Behind a proxy, a wait repeats its call after two TTLs or this long. Each call then ends within
 /// 48 s, before haproxy or nginx would cut it.
 const REPEAT_PAUSE_MAX: Duration = Duration::from_secs(12);
-/// After an older call has reported the grant, the newest has this long to do the same.
-const CONFIRMATION_TIME: Duration = Duration::from_millis(100);
+/// From this feature level on, a call that reports a grant keeps it against all other calls.
+const LEVEL_CALLS: u32 = 5;
 
 /// A waiter: its session, its claim and its deadline.
 pub(crate) struct QueueWait<'a> {
@@ -94,7 +91,7 @@ impl QueueWait<'_> {
         let mut backoff = Backoff::new(&dispatcher.retry);
         let mut tried: Vec<Address> = Vec::new();
         let mut open = OpenCalls::new();
-        let (mut number, mut cause) = (0, Cause::default());
+        let (mut number, mut cause, mut was_overtaken) = (0, Cause::default(), false);
         loop {
             let left = left(deadline);
             if left == Some(Duration::ZERO) {
@@ -117,7 +114,7 @@ impl QueueWait<'_> {
                 // Any other call would withdraw the claim for the older calls too.
                 open.pop_front();
             }
-            match self.turn(&mut open, number, &address, deadline, &mut cause).await {
+            match self.turn(&mut open, number, &address, deadline, &mut cause, &mut was_overtaken).await {
                 Turn::Granted(answer) => return Ok(answer),
                 Turn::Failed(error) => return Err(error),
                 Turn::OutOfTime => {
@@ -165,12 +162,12 @@ impl QueueWait<'_> {
         address: &Address,
         deadline: Option<Instant>,
         cause: &mut Cause,
+        was_overtaken: &mut bool,
     ) -> Turn<A> {
         let dispatcher = self.client.dispatcher();
         let out_of_touch = dispatcher.out_of_touch(address);
         tokio::pin!(out_of_touch);
         let mut must_repeat = Box::pin(self.must_repeat(address));
-        let mut confirm_by = None;
         loop {
             let ended = tokio::select! {
                 biased;
@@ -179,7 +176,6 @@ impl QueueWait<'_> {
                 }
                 Some(()) = OptionFuture::from(deadline.map(|end| sleep_until(end + GRACE))) => return Turn::OutOfTime,
                 ended = next_ended(open) => ended,
-                Some(()) = OptionFuture::from(confirm_by.map(sleep_until)) => return Turn::Repeat,
                 () = &mut must_repeat => return Turn::Repeat,
                 () = &mut out_of_touch => {
                     dispatcher.failed(address, &Trouble::member("its health check failed"));
@@ -187,8 +183,12 @@ impl QueueWait<'_> {
                 }
             };
             match ended.result {
-                Ok(answer) if ended.number == newest => return Turn::Granted(answer),
-                Ok(_) => confirm_by = confirm_by.or(Some(Instant::now() + CONFIRMATION_TIME)),
+                Ok(answer) if ended.number == newest || dispatcher.level() >= LEVEL_CALLS => {
+                    return Turn::Granted(answer);
+                }
+                // A new call for each older answer could keep the newest from ever being first.
+                Ok(_) if std::mem::replace(was_overtaken, true) => {}
+                Ok(_) => return Turn::Repeat,
                 // A proxy has cut an older call, or a member has failed that the wait has left.
                 Err(_) if ended.number != newest => {}
                 Err(Verdict::Final(Error::Timeout { .. })) => return Turn::OutOfTime,
