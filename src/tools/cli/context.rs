@@ -21,6 +21,10 @@ pub type Done = Result<u8, Failure>;
 /// Timeout for auxiliary requests, such as the status request that explains a failure. To answer a
 /// status request, a member may need a second to query the other members.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A command that follows changes checks the cluster this often.
+const OUTAGE_CHECK_PAUSE: Duration = Duration::from_secs(2);
+/// A shorter outage, such as an election, gets no warning.
+const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The client's default deadline.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
@@ -88,6 +92,33 @@ impl Context {
             self.note_answer();
         }
         self.answered.load(Ordering::Relaxed)
+    }
+
+    /// Whether a member has answered so far. Sends no request.
+    pub fn was_answered(&self) -> bool {
+        self.answered.load(Ordering::Relaxed)
+    }
+
+    /// Awaits work that outlasts outages in silence, and warns when one begins and when it ends.
+    pub async fn reporting_outages<T>(&self, work: impl Future<Output = T>) -> T {
+        let reporting = async {
+            let (cluster, mut was_out) = (self.client.with_deadline(OUTAGE_MIN).cluster(), false);
+            loop {
+                tokio::time::sleep(OUTAGE_CHECK_PAUSE).await;
+                let outage = cluster.members().await.err().filter(|error| !matches!(error, Error::Refused { .. }));
+                match (&outage, was_out) {
+                    (Some(error), false) => self.output.warn(&format!("no changes arrive, still trying: {error}")),
+                    (None, true) => self.output.warn("the cluster answers again"),
+                    _ => {}
+                }
+                was_out = outage.is_some();
+            }
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            never = reporting => never,
+        }
     }
 
     /// Builds a client that authenticates with this token.

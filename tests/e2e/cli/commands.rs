@@ -5,12 +5,15 @@ use std::{fs, process::Stdio};
 
 use ringfence_harness::{
     binaries,
-    cli::{Cli, Printed, next},
+    cli::{Cli, Printed, next, next_line, printed},
     wait::{poll, until, within},
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tokio::process::Child;
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    process::Child,
+};
 
 use crate::common::{send_signal, terminate};
 
@@ -177,6 +180,10 @@ async fn a_run_within_a_run() {
     let outer = ["elect", "run", "e", "--value", "up", "--", &program];
     assert_eq!(cli.text(&[&outer[..], &inside].concat()).await, "draining\n");
 
+    let nested = ["lock", "run", "l", "--", &program, "lock", "run", "l", "--", "true"];
+    let said = String::from_utf8(cli.run(&nested).await.stderr).unwrap();
+    assert!(said.contains("the wait would never end"), "{said}");
+
     // To release another client's lock, the caller must name that client's session. The token in
     // the environment belongs to the lock `l`, and must not be used for the lock `other`.
     let (mut holder, mut lines) = cli.start(&["lock", "acquire", "other"]);
@@ -190,6 +197,27 @@ async fn a_run_within_a_run() {
     let released: Value = serde_json::from_str(&released).unwrap();
     assert_eq!((&released["token"], &released["session"]), (&held["token"], &held["session"]));
     assert_eq!(within("the holder to notice", holder.wait()).await.unwrap().code(), Some(75));
+}
+
+#[tokio::test]
+async fn followers_of_changes_report_an_outage_and_its_end() {
+    let (cluster, cli) = Cli::with_cluster(1).await;
+    let mut followers = Vec::new();
+    for words in [["elect", "observe", "e"], ["watch", "k", "--snapshot"]] {
+        let mut child = cli.command(&words).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let (mut lines, warnings) = (printed(&mut child), BufReader::new(child.stderr.take().unwrap()).lines());
+        next_line(&mut lines).await;
+        followers.push((warnings, child, lines));
+    }
+    let mut expect = async |text: &str| {
+        for (warnings, ..) in &mut followers {
+            while !within(text, warnings.next_line()).await.unwrap().unwrap().contains(text) {}
+        }
+    };
+    cluster.node(1).kill().await.unwrap();
+    expect("no changes arrive").await;
+    cluster.revive(1).await;
+    expect("answers again").await;
 }
 
 #[tokio::test]

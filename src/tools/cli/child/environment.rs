@@ -48,6 +48,12 @@ pub fn variables(variable: &'static str, session: u64, set: &[(String, u64)]) ->
     ]
 }
 
+/// Returns the session and the token of each claim that an enclosing `run` holds on this name.
+pub fn enclosing(name: &str) -> Vec<(String, u64)> {
+    let claims = outer(&|name| std::env::var(name).ok()).into_iter();
+    claims.filter(|claim| claim.name == name).map(|claim| (claim.session, claim.token)).collect()
+}
+
 /// A session id and a token. Either may be unknown.
 type SessionAndToken = (Option<u64>, Option<u64>);
 

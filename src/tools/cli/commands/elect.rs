@@ -23,7 +23,9 @@ pub async fn run(context: &Context, command: ElectCommand) -> Done {
     match command {
         ElectCommand::Run(args) => run_as_leader(context, args).await,
         ElectCommand::Leader { name, read } => leader(context, &name, read).await,
-        ElectCommand::Observe { name, count } => while_read(observe(context, &name, count)).await.map(|()| exit::DONE),
+        ElectCommand::Observe { name, count } => {
+            while_read(context.reporting_outages(observe(context, &name, count))).await.map(|()| exit::DONE)
+        }
         ElectCommand::Proclaim(args) => proclaim(context, args).await,
         ElectCommand::Resign(args) => lock::release(context, args).await,
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ringfence_client::{Event, EventKind, KeyValue, WatchItem, WatchOptions};
+use ringfence_client::{Event, EventKind, KeyValue, WatchItem, WatchOptions, Watcher};
 
 use super::kv::bytes_of;
 use crate::args::watch::WatchArgs;
@@ -22,7 +22,11 @@ pub async fn run(context: &Context, args: WatchArgs) -> Done {
 }
 
 async fn print(context: &Context, args: WatchArgs) -> Result<(), Failure> {
-    let mut watcher = context.client.watch(options(&args)?).await?;
+    let watcher = context.client.watch(options(&args)?).await?;
+    context.reporting_outages(follow(context, args, watcher)).await
+}
+
+async fn follow(context: &Context, args: WatchArgs, mut watcher: Watcher) -> Result<(), Failure> {
     let mut left = args.count.unwrap_or(u64::MAX);
     while left > 0
         && let Some(item) = watcher.next().await

@@ -7,14 +7,15 @@
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
-use ringfence_client::{Error, LockGuard, Loss, PendingLock, Session};
+use ringfence_client::{Error, LockGuard, LockMode, Loss, PendingLock, Session};
 use tokio::time::Instant;
 
 use super::claim_request::{Noun, Request};
+use crate::child::environment::enclosing;
 use crate::context::Context;
-use crate::output::escape;
 use crate::output::exit;
 use crate::output::failure::Failure;
+use crate::output::{escape, session_hex};
 use crate::signals::Signals;
 
 /// After this long, the CLI tells the user what it is waiting for.
@@ -23,6 +24,9 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// Timeout for withdrawing the claim when this program exits.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// The pause before a refused candidate tries again.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(1);
+
 /// Why one attempt has ended without a grant.
 enum Miss {
     Signal(Signal),
@@ -30,6 +34,8 @@ enum Miss {
     Unreachable(Error),
     /// The claim is gone: its session wasn't renewed in time, or the cluster was restored.
     Lapsed(Error),
+    /// The cluster refuses a candidate for now, as with a stale token.
+    Refused(Error),
     Fatal(Failure),
 }
 
@@ -54,6 +60,10 @@ pub async fn granted(
             Err(Miss::Signal(signal)) => return Err(request.interrupted(signal)),
             Err(Miss::Fatal(failure)) => return Err(failure),
             Err(Miss::Unreachable(error)) => (error.to_string(), error.into()),
+            Err(Miss::Refused(error)) => {
+                tokio::time::sleep(REFUSAL_PAUSE).await;
+                (error.to_string(), error.into())
+            }
             Err(Miss::Lapsed(error)) => (error.to_string(), wait.lapsed(error)),
         };
         if !wait.goes_on().await {
@@ -131,8 +141,18 @@ impl Wait<'_> {
         };
         opened.map_err(|error| match error {
             Error::Unavailable { .. } | Error::Timeout { .. } => Miss::Unreachable(error),
-            other => Miss::Fatal(self.not_granted(other)),
+            other => self.refused(other),
         })
+    }
+
+    /// A candidate that has been admitted once outlasts refusals. Any other caller has probably
+    /// made a mistake.
+    fn refused(&self, error: Error) -> Miss {
+        let is_candidate = self.request.noun == Noun::Leadership && self.context.was_answered();
+        if is_candidate && matches!(error, Error::Refused { .. } | Error::Untrusted { .. }) && !error.is_permanent() {
+            return Miss::Refused(error);
+        }
+        Miss::Fatal(self.not_granted(error))
     }
 
     async fn claim(&self, signals: &mut Signals, lock: PendingLock, session: &Session) -> Result<LockGuard, Miss> {
@@ -149,14 +169,16 @@ impl Wait<'_> {
         };
         let telling = async {
             tokio::time::sleep(PATIENCE).await;
-            self.report_queue(session).await;
-            std::future::pending().await
+            match self.report_queue(session).await {
+                Some(deadlock) => deadlock,
+                None => std::future::pending().await,
+            }
         };
         let granted = tokio::select! {
             biased;
             granted = granting => granted,
             signal = signals.next_end() => return Err(Miss::Signal(signal)),
-            never = telling => never,
+            deadlock = telling => return Err(Miss::Fatal(deadlock)),
         };
         let error = match granted {
             Ok(guard) => return Ok(guard),
@@ -169,7 +191,7 @@ impl Wait<'_> {
         if is_gone && (is_candidate || is_restored || (!session.is_valid() && session.lost().await == Loss::Lapsed)) {
             return Err(Miss::Lapsed(error));
         }
-        Err(Miss::Fatal(self.not_granted(error)))
+        Err(self.refused(error))
     }
 
     /// Returns the failure to report when the claim was lost, and the wait timed out before a new
@@ -190,14 +212,18 @@ impl Wait<'_> {
     }
 
     /// Prints what this program is waiting for, and the owner of the first lock that is in the way.
-    async fn report_queue(&self, session: &Session) {
+    /// Returns a failure if the wait could never end.
+    async fn report_queue(&self, session: &Session) -> Option<Failure> {
         let what = self.request.words();
         let mut line = format!("waiting for {what}");
         for name in self.request.names() {
             let queue = match self.context.client.locks().describe(name, 0).await {
                 Ok(queue) if queue.owners.iter().any(|owner| owner.session == session.id()) => continue,
                 Ok(queue) => queue,
-                Err(error) => return self.context.output.progress(&format!("{line}; {error}")),
+                Err(error) => {
+                    line += &format!("; {error}");
+                    break;
+                }
             };
             let ahead = queue.waiters.iter().take_while(|claim| claim.session != session.id()).count();
             let holder = queue.owners.first().map_or_else(
@@ -213,6 +239,30 @@ impl Wait<'_> {
             break;
         }
         self.context.output.progress(&line);
+        self.check_nesting().await
+    }
+
+    /// Fails or warns if an enclosing `run` command, which waits for this program, is in the way.
+    async fn check_nesting(&self) -> Option<Failure> {
+        let others = self.request.others.iter().map(|(name, mode)| (name.as_str(), *mode));
+        for (name, mode) in [(self.request.name, self.request.mode)].into_iter().chain(others) {
+            let outer = enclosing(name);
+            if outer.is_empty() {
+                continue;
+            }
+            let owners = self.context.client.locks().owners(name).await.ok()?;
+            let Some(outer) = owners.iter().find(|owner| outer.contains(&(session_hex(owner.session), owner.token)))
+            else {
+                continue;
+            };
+            let message = format!("`{}` is held by a `run` that encloses this command", escape(name.as_bytes()));
+            if self.request.wait.is_none() && [mode, outer.mode].contains(&LockMode::Exclusive) {
+                let failure = Failure::new(exit::NOT_GRANTED, "LOCK_HELD", message + ", so the wait would never end");
+                return Some(failure.next("leave the inner claim out: locks aren't reentrant"));
+            }
+            self.context.output.warn(&format!("{message}, so this command may wait for itself"));
+        }
+        None
     }
 
     fn not_granted(&self, error: Error) -> Failure {
