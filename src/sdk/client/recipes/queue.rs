@@ -183,7 +183,9 @@ impl QueueWait<'_> {
                 }
             };
             match ended.result {
-                Ok(answer) if ended.number == newest || dispatcher.level() >= LEVEL_CALLS => {
+                Ok(answer) if ended.number == newest => return Turn::Granted(answer),
+                // A late higher attempt could requeue a set after the loss of one of its locks.
+                Ok(answer) if self.names.len() < 2 && dispatcher.level() >= LEVEL_CALLS => {
                     return Turn::Granted(answer);
                 }
                 // A new call for each older answer could keep the newest from ever being first.
