@@ -66,6 +66,25 @@ impl Heartbeats {
         // openraft takes a conflict to be about this heartbeat's entry.
         let fits = |late: &Late| !matches!(late.answer, Err(AppendError::Conflict { .. })) || late.entry == entry;
         let is_new = |late: &Late| began.saturating_duration_since(late.arrived) < wait * 2;
-        self.late.lock().take().filter(fits).filter(is_new).map(|late| late.answer).ok_or_else(unanswered)
+        let late = self.late.lock().take().filter(fits).filter(is_new).ok_or_else(unanswered)?;
+        // A success must name this heartbeat's entry, which the member has acknowledged before.
+        Ok(late.answer.map(|_| entry))
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::types::LeaderId;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_success_names_the_entry_of_the_heartbeat_that_it_stands_in_for() {
+        let (heartbeats, wait) = (Heartbeats::default(), Duration::from_secs(100));
+        let at = |index| Some(LogId { leader_id: LeaderId { term: 1, node_id: 1 }, index });
+        let slow = |index| Runtime::sleep(wait * 3 / 2).map(move |()| Ok(Ok(at(index)))).boxed();
+        heartbeats.send(at(1), wait, slow(1)).await.expect_err("no answer has arrived");
+        assert_eq!(heartbeats.send(at(2), wait, slow(2)).await.expect("the first answer"), Ok(at(2)));
     }
 }
