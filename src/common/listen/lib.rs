@@ -11,6 +11,8 @@ mod budget;
 #[cfg(not(madsim))]
 mod connection;
 #[cfg(not(madsim))]
+mod gzip;
+#[cfg(not(madsim))]
 mod handshakes;
 #[cfg(not(madsim))]
 pub mod http;

@@ -16,7 +16,7 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 use tonic::{Status, body::Body};
 
-use super::request::PREFIX_BYTES;
+use crate::gzip::PREFIX_BYTES;
 use crate::limits::PIECE_BYTES;
 
 /// This header tells nginx to forward each part of a response at once.

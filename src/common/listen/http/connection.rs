@@ -34,6 +34,7 @@ use super::{
     idle::HeadTimer,
     pings,
     request::RequestBody,
+    unary::ENCODING,
 };
 use crate::{
     CertificateName, Connection,
@@ -105,6 +106,10 @@ impl<C: Fn(Request<RequestBody>) -> F, F: Future<Output = Answer>> Served<C> {
         };
         if is_grpc {
             self.client.attach_certificate_name(&mut request);
+            if request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip") {
+                request.headers_mut().remove(ENCODING);
+                request = request.map(RequestBody::inflated);
+            }
             return Ok((self.answers.calls)(request).await.reply(slot));
         }
         let mut response = route(&self.answers.requests, authority::without_none(request), &self.client).await;

@@ -8,7 +8,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use tokio::{sync::mpsc, time::sleep};
@@ -16,11 +16,9 @@ use tonic::Status;
 
 use crate::{
     budget::{Budget, Buffer},
+    gzip::{PREFIX_BYTES, inflate},
     limits::{MESSAGE_BYTES_MAX, PIECE_BYTES, UNREAD_PATIENCE},
 };
-
-/// The size of a message's prefix: a byte for compression, and the length.
-pub const PREFIX_BYTES: usize = 5;
 
 const OVERLOADED: &str = "too many requests are queued on this member; retry a little later";
 
@@ -37,6 +35,8 @@ enum Source {
     Whole(Result<Bytes, Status>),
     /// The bytes that have arrived, how many of them were read, and the bytes that follow.
     Stream(Option<(Buffer, usize)>, mpsc::Receiver<Result<Buffer, Status>>),
+    /// A stream whose messages may be compressed, and the beginning of its next message.
+    Gzip(Box<RequestBody>, BytesMut),
 }
 
 impl RequestBody {
@@ -53,6 +53,14 @@ impl RequestBody {
             }
         };
         (Self(Source::Stream(None, receiver)), fills)
+    }
+
+    /// Decompresses the messages of a request that uses gzip.
+    pub(super) fn inflated(self) -> Self {
+        match self.0 {
+            Source::Whole(framed) => Self(Source::Whole(framed.and_then(inflate))),
+            _ => Self(Source::Gzip(Box::new(self), BytesMut::new())),
+        }
     }
 
     /// Returns a unary call's message, without its prefix.
@@ -92,6 +100,16 @@ impl Body for RequestBody {
                 *arrived = (end < buffer.len()).then_some((buffer, end));
                 piece
             }
+            Source::Gzip(body, begun) => loop {
+                if let Some(whole) = length(begun)?.filter(|whole| *whole <= begun.len()) {
+                    break inflate(begun.split_to(whole).freeze())?;
+                }
+                match ready!(Pin::new(&mut **body).poll_frame(context)) {
+                    Some(frame) => begun.extend_from_slice(&frame?.into_data().unwrap_or_default()),
+                    None if begun.is_empty() => return Poll::Ready(None),
+                    None => return Poll::Ready(Some(Err(Status::internal("the request ends inside a message")))),
+                }
+            },
         };
         Poll::Ready(Some(Ok(Frame::data(data))))
     }

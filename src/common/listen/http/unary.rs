@@ -10,7 +10,7 @@ pub use super::answer::{Message, Outcome};
 use super::request::RequestBody;
 
 /// The header that names a request's compression.
-const ENCODING: &str = "grpc-encoding";
+pub(super) const ENCODING: &str = "grpc-encoding";
 
 /// The handler of one unary method.
 pub type Method<C> = Box<dyn Fn(C, Request<RequestBody>) -> BoxFuture<'static, Outcome> + Send + Sync>;
@@ -61,8 +61,8 @@ impl<C: Send + 'static> Unary<C> {
         self.0.contains_key(path)
     }
 
-    /// Looks up a request's method. Returns `None` for compressed requests, which the handlers in
-    /// this table can't read.
+    /// Looks up a request's method. Returns `None` for an unknown compression, which the router
+    /// refuses.
     pub fn method(&self, request: &Request<RequestBody>) -> Option<&Method<C>> {
         let method = self.0.get(request.uri().path())?;
         request.headers().get(ENCODING).is_none_or(|encoding| encoding == "identity").then_some(method)
