@@ -35,6 +35,11 @@ impl<T> Open<T> {
         self.backlog.next_revision().unwrap_or_else(|| self.watching.next_revision())
     }
 
+    /// The revision from which a new watch would miss nothing; 0 while a snapshot isn't whole.
+    pub fn resume_revision(&self) -> Revision {
+        if self.watching.is_in_snapshot() { 0 } else { self.next_revision() }
+    }
+
     /// The revision up to which all of this watch's events were sent; `None` if events are pending.
     pub fn progress(&self) -> Option<Revision> {
         if self.backlog.next_revision().is_some() { None } else { self.watching.progress() }

@@ -113,6 +113,11 @@ impl Watching {
         }
     }
 
+    /// Whether the watch has yet to hand out the last part of a snapshot.
+    pub fn is_in_snapshot(&self) -> bool {
+        self.snapping.is_some()
+    }
+
     /// The watch's filter.
     pub fn filter(&self) -> &Filter {
         self.feed.filter()

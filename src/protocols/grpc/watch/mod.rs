@@ -254,7 +254,7 @@ impl Session {
             Some(watch_request::Request::Cancel(v1::WatchCancel { watch_id })) => {
                 let open = self.open.end(watch_id)?;
                 self.timers.remove(&(open.own.timer, watch_id));
-                let canceled = canceled(Reason::Requested, "", open.next_revision());
+                let canceled = canceled(Reason::Requested, "", open.resume_revision());
                 Some(self.answer(watch_id, Answer::Canceled(canceled)))
             }
             Some(watch_request::Request::Progress(_)) => {
@@ -341,7 +341,7 @@ impl Session {
             Update::Events(Portion { events, more }) => Answer::Events(v1::WatchEvents { events, more }),
             Update::Over(end, open) => {
                 self.timers.remove(&(open.own.timer, id));
-                return Some(self.answer(id, Answer::Canceled(over(end, open.next_revision()))));
+                return Some(self.answer(id, Answer::Canceled(over(end, open.resume_revision()))));
             }
         };
         self.open.get_mut(id)?.own.restart();
@@ -385,7 +385,7 @@ impl Session {
     /// status.
     fn farewell(&mut self, why: &str) -> VecDeque<Sent> {
         let words = self.open.iter().map(|(id, open)| {
-            let canceled = canceled(Reason::Unavailable, why, open.next_revision());
+            let canceled = canceled(Reason::Unavailable, why, open.resume_revision());
             Ok(self.answer(id, Answer::Canceled(canceled)))
         });
         let words = words.chain([Err(errors::stopping())]).collect();
