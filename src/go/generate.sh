@@ -11,7 +11,7 @@ go install google.golang.org/protobuf/cmd/protoc-gen-go@v1.36.12
 go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2
 arguments=(--go{,-grpc}_out="$out" --go{,-grpc}_opt=module=ringfence)
 for file in ringfence/v1/{access,cluster,common,election,kv,lock,session,watch}.proto; do
-    arguments+=(--go{,-grpc}_opt="M$file=ringfence/ringfencepb" "$file")
+    arguments+=(--go{,-grpc}_opt="M$file=ringfence/ringfencepb;ringfencepb" "$file")
 done
 protoc -I ../../proto "${arguments[@]}"
 # Without its version, every protoc gives the same files.

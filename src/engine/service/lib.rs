@@ -61,7 +61,7 @@ pub use calls::write_effect::Underway;
 pub use calls::write_path::InOrder;
 pub use errors::ServiceError;
 pub use headers::{Header, Headers};
-pub use locks::Until;
+pub use locks::{Claims, HoldCall, HoldState, Until};
 pub use member::{Leaving, Member};
 pub use proposer::Interest;
 /// Exported for protocols that have their own metrics.

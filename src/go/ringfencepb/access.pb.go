@@ -1199,7 +1199,7 @@ const file_ringfence_v1_access_proto_rawDesc = "" +
 	"\aPutRole\x12\".ringfence.v1.AccessPutRoleRequest\x1a\".ringfence.v1.AccessChangeResponse\x12W\n" +
 	"\n" +
 	"DeleteRole\x12%.ringfence.v1.AccessDeleteRoleRequest\x1a\".ringfence.v1.AccessChangeResponse\x12Q\n" +
-	"\aEnforce\x12\".ringfence.v1.AccessEnforceRequest\x1a\".ringfence.v1.AccessChangeResponseb\x06proto3"
+	"\aEnforce\x12\".ringfence.v1.AccessEnforceRequest\x1a\".ringfence.v1.AccessChangeResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_access_proto_rawDescOnce sync.Once

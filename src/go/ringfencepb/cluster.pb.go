@@ -1428,7 +1428,7 @@ const file_ringfence_v1_cluster_proto_rawDesc = "" +
 	"\x06Remove\x12\".ringfence.v1.ClusterRemoveRequest\x1a$.ringfence.v1.ClusterMembersResponse\x12i\n" +
 	"\x0eTransferLeader\x12*.ringfence.v1.ClusterTransferLeaderRequest\x1a+.ringfence.v1.ClusterTransferLeaderResponse\x12S\n" +
 	"\x06Backup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01\x12X\n" +
-	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01b\x06proto3"
+	"\vStaleBackup\x12\".ringfence.v1.ClusterBackupRequest\x1a#.ringfence.v1.ClusterBackupResponse0\x01B\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_cluster_proto_rawDescOnce sync.Once

@@ -8,11 +8,15 @@
 // harmless. A write that may have taken effect ends with UNKNOWN, or with DEADLINE_EXCEEDED if the
 // call's own deadline passed. You can always retry a write that has a `request_id`.
 //
-// When the connection breaks, your gRPC library reports UNAVAILABLE without an ErrorInfo. A write
-// may then take effect at any time, even after later writes. Retry it only if it has a
-// `request_id` or compares the key's revision. The library's own retries don't repeat such a write,
-// because the member begins its response as soon as the write may take effect. The exception is a
-// connection that breaks at exactly that moment.
+// When the connection breaks, your gRPC library reports UNAVAILABLE without an ErrorInfo. Behind a
+// proxy, the code may also be INTERNAL, UNKNOWN or CANCELLED. A write may then take effect at any
+// time, even after later writes. Retry it only if it has a `request_id` or compares the key's
+// revision. The library's own retries don't repeat such a write, because the member begins its
+// response as soon as the write may take effect. The exception is a connection that breaks at
+// exactly that moment.
+//
+// Requests may use gzip. Their metadata may have 16 KiB; with more, a call fails without an
+// ErrorInfo, usually as UNKNOWN, and changes nothing.
 //
 // | reason | code | meaning, and what to do |
 // |---|---|---|
@@ -24,7 +28,7 @@
 // | NO_LEADER | UNAVAILABLE | An election is under way, or no majority is reachable. Retry; a waiting claim keeps its place. |
 // | STOPPING | UNAVAILABLE | The member is stopping. Retry at another one; a waiting claim keeps its place. |
 // | READ_TIMEOUT | UNAVAILABLE | The member couldn't catch up in time for the read. Retry, preferably at another member. |
-// | INTERNAL | INTERNAL | This should never happen. Please report it. |
+// | INTERNAL | INTERNAL | A bug; please report it. Without an ErrorInfo, this code means a broken connection or a malformed message. |
 // Writes:
 // | OUTCOME_UNKNOWN | UNKNOWN | The write may take effect now, later or never. Retry it only if it has a request_id or compares a revision. |
 // | STATE_FULL | RESOURCE_EXHAUSTED | The state has reached its memory limit; nothing changed. Delete keys, or raise the limit. |
@@ -668,7 +672,7 @@ const file_ringfence_v1_common_proto_rawDesc = "" +
 	"\bLockMode\x12\x17\n" +
 	"\x13LOCK_MODE_EXCLUSIVE\x10\x00\x12\x14\n" +
 	"\x10LOCK_MODE_SHARED\x10\x01\x12\x17\n" +
-	"\x13LOCK_MODE_SEMAPHORE\x10\x02b\x06proto3"
+	"\x13LOCK_MODE_SEMAPHORE\x10\x02B\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_common_proto_rawDescOnce sync.Once

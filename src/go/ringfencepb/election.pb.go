@@ -793,7 +793,7 @@ const file_ringfence_v1_election_proto_rawDesc = "" +
 	"\fProclaimOnce\x12).ringfence.v1.ElectionProclaimOnceRequest\x1a&.ringfence.v1.ElectionProclaimResponse\x12S\n" +
 	"\x06Resign\x12#.ringfence.v1.ElectionResignRequest\x1a$.ringfence.v1.ElectionResignResponse\x12S\n" +
 	"\x06Leader\x12#.ringfence.v1.ElectionLeaderRequest\x1a$.ringfence.v1.ElectionLeaderResponse\x12W\n" +
-	"\aObserve\x12$.ringfence.v1.ElectionObserveRequest\x1a$.ringfence.v1.ElectionLeaderResponse0\x01b\x06proto3"
+	"\aObserve\x12$.ringfence.v1.ElectionObserveRequest\x1a$.ringfence.v1.ElectionLeaderResponse0\x01B\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_election_proto_rawDescOnce sync.Once

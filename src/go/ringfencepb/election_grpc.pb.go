@@ -34,7 +34,9 @@ const (
 // Leader elections. An election is a lock whose claims carry a value, and the oldest claim leads.
 // Elections and locks share one namespace, and the same rules for names.
 type ElectionClient interface {
-	// Joins the election and waits until this candidate leads. Errors: as Lock.Acquire.
+	// Joins the election and waits until this candidate leads. A second call with the same session
+	// and suffix finds the first claim, and keeps its value: call ProclaimOnce to change that.
+	// Errors: as Lock.Acquire.
 	Campaign(ctx context.Context, in *ElectionCampaignRequest, opts ...grpc.CallOption) (*ElectionCampaignResponse, error)
 	// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
 	// leader should then stop its work, resign, and campaign again. A leader without a priority counts
@@ -150,7 +152,9 @@ type Election_ObserveClient = grpc.ServerStreamingClient[ElectionLeaderResponse]
 // Leader elections. An election is a lock whose claims carry a value, and the oldest claim leads.
 // Elections and locks share one namespace, and the same rules for names.
 type ElectionServer interface {
-	// Joins the election and waits until this candidate leads. Errors: as Lock.Acquire.
+	// Joins the election and waits until this candidate leads. A second call with the same session
+	// and suffix finds the first claim, and keeps its value: call ProclaimOnce to change that.
+	// Errors: as Lock.Acquire.
 	Campaign(context.Context, *ElectionCampaignRequest) (*ElectionCampaignResponse, error)
 	// Waits until the first waiter has had a higher priority than the leader for `after_ms`. The
 	// leader should then stop its work, resign, and campaign again. A leader without a priority counts

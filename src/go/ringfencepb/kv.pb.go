@@ -324,7 +324,10 @@ type RangeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Kvs    []*KeyValue            `protobuf:"bytes,2,rep,name=kvs,proto3" json:"kvs,omitempty"`
-	// True if the range has more keys. Call again, starting after the last key.
+	// True if the range has more keys. Call again with the last key and a zero byte as `key`, or, if
+	// `descending`, with the last key as `range_end`. To page a prefix, don't set `prefix` then: the
+	// range is from the prefix to the prefix with 1 added to its last byte. For pages of one state,
+	// pass the first response's revision. You can't page with `children` or `sort`.
 	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
 	// The number of keys in the whole range, regardless of `limit`.
 	Count         uint64 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
@@ -2227,7 +2230,7 @@ const file_ringfence_v1_kv_proto_rawDesc = "" +
 	"\aHistory\x12\x1c.ringfence.v1.HistoryRequest\x1a\x1d.ringfence.v1.HistoryResponse\x12R\n" +
 	"\vImportNodes\x12 .ringfence.v1.ImportNodesRequest\x1a!.ringfence.v1.ImportNodesResponse\x12O\n" +
 	"\n" +
-	"SetNodeAcl\x12\x1f.ringfence.v1.SetNodeAclRequest\x1a .ringfence.v1.SetNodeAclResponseb\x06proto3"
+	"SetNodeAcl\x12\x1f.ringfence.v1.SetNodeAclRequest\x1a .ringfence.v1.SetNodeAclResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_kv_proto_rawDescOnce sync.Once

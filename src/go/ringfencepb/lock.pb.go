@@ -20,6 +20,330 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type HoldState int32
+
+const (
+	// Only in requests.
+	HoldState_HOLD_STATE_UNSPECIFIED HoldState = 0
+	// The claim waits in the queue.
+	HoldState_HOLD_STATE_WAITING HoldState = 1
+	// The claim owns the lock.
+	HoldState_HOLD_STATE_HELD HoldState = 2
+	// The claim is gone for good. Stop the work, and close the session.
+	HoldState_HOLD_STATE_LOST HoldState = 3
+)
+
+// Enum value maps for HoldState.
+var (
+	HoldState_name = map[int32]string{
+		0: "HOLD_STATE_UNSPECIFIED",
+		1: "HOLD_STATE_WAITING",
+		2: "HOLD_STATE_HELD",
+		3: "HOLD_STATE_LOST",
+	}
+	HoldState_value = map[string]int32{
+		"HOLD_STATE_UNSPECIFIED": 0,
+		"HOLD_STATE_WAITING":     1,
+		"HOLD_STATE_HELD":        2,
+		"HOLD_STATE_LOST":        3,
+	}
+)
+
+func (x HoldState) Enum() *HoldState {
+	p := new(HoldState)
+	*p = x
+	return p
+}
+
+func (x HoldState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HoldState) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringfence_v1_lock_proto_enumTypes[0].Descriptor()
+}
+
+func (HoldState) Type() protoreflect.EnumType {
+	return &file_ringfence_v1_lock_proto_enumTypes[0]
+}
+
+func (x HoldState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HoldState.Descriptor instead.
+func (HoldState) EnumDescriptor() ([]byte, []int) {
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{0}
+}
+
+// Why a hold was lost.
+type HoldLoss int32
+
+const (
+	HoldLoss_HOLD_LOSS_UNSPECIFIED HoldLoss = 0
+	// The session has expired, or was closed.
+	HoldLoss_HOLD_LOSS_SESSION_ENDED HoldLoss = 1
+	// A session with this id lives, but lacks the claim. Usually an operator has released it.
+	HoldLoss_HOLD_LOSS_RELEASED HoldLoss = 2
+)
+
+// Enum value maps for HoldLoss.
+var (
+	HoldLoss_name = map[int32]string{
+		0: "HOLD_LOSS_UNSPECIFIED",
+		1: "HOLD_LOSS_SESSION_ENDED",
+		2: "HOLD_LOSS_RELEASED",
+	}
+	HoldLoss_value = map[string]int32{
+		"HOLD_LOSS_UNSPECIFIED":   0,
+		"HOLD_LOSS_SESSION_ENDED": 1,
+		"HOLD_LOSS_RELEASED":      2,
+	}
+)
+
+func (x HoldLoss) Enum() *HoldLoss {
+	p := new(HoldLoss)
+	*p = x
+	return p
+}
+
+func (x HoldLoss) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HoldLoss) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringfence_v1_lock_proto_enumTypes[1].Descriptor()
+}
+
+func (HoldLoss) Type() protoreflect.EnumType {
+	return &file_ringfence_v1_lock_proto_enumTypes[1]
+}
+
+func (x HoldLoss) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HoldLoss.Descriptor instead.
+func (HoldLoss) EnumDescriptor() ([]byte, []int) {
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{1}
+}
+
+type LockHoldRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The name of the lock or the election. Only this field is required.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The id of the holder's session, 1 to 2^63 - 1. Draw it at random for one hold of one name, and
+	// draw another after a loss or a Close. With 0 the member draws it, but then each retry queues
+	// another claim, so use 0 only at a terminal.
+	HolderId uint64 `protobuf:"varint,2,opt,name=holder_id,json=holderId,proto3" json:"holder_id,omitempty"`
+	// As in SessionOpenRequest.
+	Owner string `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"`
+	// As in SessionOpenRequest; 0 means 10000. A session that exists keeps its TTL.
+	TtlMs uint64   `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	Mode  LockMode `protobuf:"varint,5,opt,name=mode,proto3,enum=ringfence.v1.LockMode" json:"mode,omitempty"`
+	// As in LockAcquireRequest.
+	Permits uint32 `protobuf:"varint,6,opt,name=permits,proto3" json:"permits,omitempty"`
+	// A candidate's value, which observers see. At most 65536 bytes. Optional with a `token`.
+	Value []byte `protobuf:"bytes,7,opt,name=value,proto3" json:"value,omitempty"`
+	// Shortens the member's wait for a change; 0 doesn't.
+	WaitMs uint64 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// The token of the last response; 0 until a response has arrived.
+	Token uint64 `protobuf:"varint,9,opt,name=token,proto3" json:"token,omitempty"`
+	// The state of the last response. Leave it out to get an answer at once.
+	State         HoldState `protobuf:"varint,10,opt,name=state,proto3,enum=ringfence.v1.HoldState" json:"state,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockHoldRequest) Reset() {
+	*x = LockHoldRequest{}
+	mi := &file_ringfence_v1_lock_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockHoldRequest) ProtoMessage() {}
+
+func (x *LockHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_lock_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockHoldRequest.ProtoReflect.Descriptor instead.
+func (*LockHoldRequest) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *LockHoldRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LockHoldRequest) GetHolderId() uint64 {
+	if x != nil {
+		return x.HolderId
+	}
+	return 0
+}
+
+func (x *LockHoldRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *LockHoldRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *LockHoldRequest) GetMode() LockMode {
+	if x != nil {
+		return x.Mode
+	}
+	return LockMode_LOCK_MODE_EXCLUSIVE
+}
+
+func (x *LockHoldRequest) GetPermits() uint32 {
+	if x != nil {
+		return x.Permits
+	}
+	return 0
+}
+
+func (x *LockHoldRequest) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *LockHoldRequest) GetWaitMs() uint64 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *LockHoldRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *LockHoldRequest) GetState() HoldState {
+	if x != nil {
+		return x.State
+	}
+	return HoldState_HOLD_STATE_UNSPECIFIED
+}
+
+type LockHoldResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Header *ResponseHeader        `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	State  HoldState              `protobuf:"varint,2,opt,name=state,proto3,enum=ringfence.v1.HoldState" json:"state,omitempty"`
+	// The claim's fencing token. It stays the same from the first response to the last.
+	Token    uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	HolderId uint64 `protobuf:"varint,4,opt,name=holder_id,json=holderId,proto3" json:"holder_id,omitempty"`
+	// With HOLD_STATE_HELD: the lock is yours for this many milliseconds, counted from when you sent
+	// this request, unless it is released. It is the session's TTL, less 1% for clock drift.
+	// Otherwise 0.
+	ValidMs uint64 `protobuf:"varint,5,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`
+	// Set with HOLD_STATE_LOST.
+	Reason        HoldLoss `protobuf:"varint,6,opt,name=reason,proto3,enum=ringfence.v1.HoldLoss" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LockHoldResponse) Reset() {
+	*x = LockHoldResponse{}
+	mi := &file_ringfence_v1_lock_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LockHoldResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LockHoldResponse) ProtoMessage() {}
+
+func (x *LockHoldResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_ringfence_v1_lock_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LockHoldResponse.ProtoReflect.Descriptor instead.
+func (*LockHoldResponse) Descriptor() ([]byte, []int) {
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *LockHoldResponse) GetHeader() *ResponseHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+func (x *LockHoldResponse) GetState() HoldState {
+	if x != nil {
+		return x.State
+	}
+	return HoldState_HOLD_STATE_UNSPECIFIED
+}
+
+func (x *LockHoldResponse) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *LockHoldResponse) GetHolderId() uint64 {
+	if x != nil {
+		return x.HolderId
+	}
+	return 0
+}
+
+func (x *LockHoldResponse) GetValidMs() uint64 {
+	if x != nil {
+		return x.ValidMs
+	}
+	return 0
+}
+
+func (x *LockHoldResponse) GetReason() HoldLoss {
+	if x != nil {
+		return x.Reason
+	}
+	return HoldLoss_HOLD_LOSS_UNSPECIFIED
+}
+
 type LockAcquireRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The lock's name.
@@ -37,9 +361,9 @@ type LockAcquireRequest struct {
 	Value []byte `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
 	// The longest wait, 1 to 86400000 milliseconds. 0 waits until the call or the session ends.
 	WaitMs uint64 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
-	// The number of this attempt, 1 to 2^63 - 1, or 0 for none. If you add 1 for each retry, a retry
-	// that gives up withdraws a waiting claim even if an earlier attempt's member has died. Never
-	// lower the number again for this session and suffix.
+	// The number of this attempt, 1 to 2^63 - 1, or 0 to let the member number it. A retry that gives
+	// up withdraws a waiting claim even if a lower attempt's member has died. So add 1 for each
+	// retry, and never lower the number again for this session and suffix.
 	//
 	// Members up to feature level 4 need growing numbers for safety. With them, trust only the
 	// response to the highest number.
@@ -53,7 +377,7 @@ type LockAcquireRequest struct {
 
 func (x *LockAcquireRequest) Reset() {
 	*x = LockAcquireRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[0]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -65,7 +389,7 @@ func (x *LockAcquireRequest) String() string {
 func (*LockAcquireRequest) ProtoMessage() {}
 
 func (x *LockAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[0]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -78,7 +402,7 @@ func (x *LockAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquireRequest.ProtoReflect.Descriptor instead.
 func (*LockAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{0}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *LockAcquireRequest) GetName() []byte {
@@ -154,7 +478,7 @@ type LockAcquireResponse struct {
 
 func (x *LockAcquireResponse) Reset() {
 	*x = LockAcquireResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[1]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +490,7 @@ func (x *LockAcquireResponse) String() string {
 func (*LockAcquireResponse) ProtoMessage() {}
 
 func (x *LockAcquireResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[1]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +503,7 @@ func (x *LockAcquireResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquireResponse.ProtoReflect.Descriptor instead.
 func (*LockAcquireResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{1}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LockAcquireResponse) GetHeader() *ResponseHeader {
@@ -213,7 +537,7 @@ type LockTryAcquireRequest struct {
 
 func (x *LockTryAcquireRequest) Reset() {
 	*x = LockTryAcquireRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[2]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -225,7 +549,7 @@ func (x *LockTryAcquireRequest) String() string {
 func (*LockTryAcquireRequest) ProtoMessage() {}
 
 func (x *LockTryAcquireRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[2]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -238,7 +562,7 @@ func (x *LockTryAcquireRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockTryAcquireRequest.ProtoReflect.Descriptor instead.
 func (*LockTryAcquireRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{2}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LockTryAcquireRequest) GetName() []byte {
@@ -317,7 +641,7 @@ type LockAcquireAllRequest struct {
 
 func (x *LockAcquireAllRequest) Reset() {
 	*x = LockAcquireAllRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[3]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +653,7 @@ func (x *LockAcquireAllRequest) String() string {
 func (*LockAcquireAllRequest) ProtoMessage() {}
 
 func (x *LockAcquireAllRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[3]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +666,7 @@ func (x *LockAcquireAllRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquireAllRequest.ProtoReflect.Descriptor instead.
 func (*LockAcquireAllRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{3}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LockAcquireAllRequest) GetSessionId() uint64 {
@@ -413,7 +737,7 @@ type LockSetMember struct {
 
 func (x *LockSetMember) Reset() {
 	*x = LockSetMember{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[4]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +749,7 @@ func (x *LockSetMember) String() string {
 func (*LockSetMember) ProtoMessage() {}
 
 func (x *LockSetMember) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[4]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +762,7 @@ func (x *LockSetMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockSetMember.ProtoReflect.Descriptor instead.
 func (*LockSetMember) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{4}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LockSetMember) GetName() []byte {
@@ -473,7 +797,7 @@ type LockSetSession struct {
 
 func (x *LockSetSession) Reset() {
 	*x = LockSetSession{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[5]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -485,7 +809,7 @@ func (x *LockSetSession) String() string {
 func (*LockSetSession) ProtoMessage() {}
 
 func (x *LockSetSession) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[5]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -498,7 +822,7 @@ func (x *LockSetSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockSetSession.ProtoReflect.Descriptor instead.
 func (*LockSetSession) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{5}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LockSetSession) GetTtlMs() uint64 {
@@ -526,7 +850,7 @@ type LockAcquireAllResponse struct {
 
 func (x *LockAcquireAllResponse) Reset() {
 	*x = LockAcquireAllResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[6]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +862,7 @@ func (x *LockAcquireAllResponse) String() string {
 func (*LockAcquireAllResponse) ProtoMessage() {}
 
 func (x *LockAcquireAllResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[6]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +875,7 @@ func (x *LockAcquireAllResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquireAllResponse.ProtoReflect.Descriptor instead.
 func (*LockAcquireAllResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{6}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LockAcquireAllResponse) GetHeader() *ResponseHeader {
@@ -583,7 +907,7 @@ type LockReleaseRequest struct {
 
 func (x *LockReleaseRequest) Reset() {
 	*x = LockReleaseRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[7]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +919,7 @@ func (x *LockReleaseRequest) String() string {
 func (*LockReleaseRequest) ProtoMessage() {}
 
 func (x *LockReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[7]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +932,7 @@ func (x *LockReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{7}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LockReleaseRequest) GetName() []byte {
@@ -650,7 +974,7 @@ type LockReleaseResponse struct {
 
 func (x *LockReleaseResponse) Reset() {
 	*x = LockReleaseResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[8]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +986,7 @@ func (x *LockReleaseResponse) String() string {
 func (*LockReleaseResponse) ProtoMessage() {}
 
 func (x *LockReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[8]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +999,7 @@ func (x *LockReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockReleaseResponse.ProtoReflect.Descriptor instead.
 func (*LockReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{8}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LockReleaseResponse) GetHeader() *ResponseHeader {
@@ -705,7 +1029,7 @@ type LockValidateRequest struct {
 
 func (x *LockValidateRequest) Reset() {
 	*x = LockValidateRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[9]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -717,7 +1041,7 @@ func (x *LockValidateRequest) String() string {
 func (*LockValidateRequest) ProtoMessage() {}
 
 func (x *LockValidateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[9]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -730,7 +1054,7 @@ func (x *LockValidateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockValidateRequest.ProtoReflect.Descriptor instead.
 func (*LockValidateRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{9}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LockValidateRequest) GetName() []byte {
@@ -774,7 +1098,7 @@ type LockValidateResponse struct {
 
 func (x *LockValidateResponse) Reset() {
 	*x = LockValidateResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[10]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -786,7 +1110,7 @@ func (x *LockValidateResponse) String() string {
 func (*LockValidateResponse) ProtoMessage() {}
 
 func (x *LockValidateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[10]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -799,7 +1123,7 @@ func (x *LockValidateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockValidateResponse.ProtoReflect.Descriptor instead.
 func (*LockValidateResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{10}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LockValidateResponse) GetHeader() *ResponseHeader {
@@ -837,7 +1161,7 @@ type LockDescribeRequest struct {
 
 func (x *LockDescribeRequest) Reset() {
 	*x = LockDescribeRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[11]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +1173,7 @@ func (x *LockDescribeRequest) String() string {
 func (*LockDescribeRequest) ProtoMessage() {}
 
 func (x *LockDescribeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[11]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +1186,7 @@ func (x *LockDescribeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockDescribeRequest.ProtoReflect.Descriptor instead.
 func (*LockDescribeRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{11}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LockDescribeRequest) GetName() []byte {
@@ -914,7 +1238,7 @@ type LockDescribeResponse struct {
 
 func (x *LockDescribeResponse) Reset() {
 	*x = LockDescribeResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[12]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -926,7 +1250,7 @@ func (x *LockDescribeResponse) String() string {
 func (*LockDescribeResponse) ProtoMessage() {}
 
 func (x *LockDescribeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[12]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -939,7 +1263,7 @@ func (x *LockDescribeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockDescribeResponse.ProtoReflect.Descriptor instead.
 func (*LockDescribeResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{12}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LockDescribeResponse) GetHeader() *ResponseHeader {
@@ -1001,7 +1325,7 @@ type LockListRequest struct {
 
 func (x *LockListRequest) Reset() {
 	*x = LockListRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[13]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1337,7 @@ func (x *LockListRequest) String() string {
 func (*LockListRequest) ProtoMessage() {}
 
 func (x *LockListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[13]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1350,7 @@ func (x *LockListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListRequest.ProtoReflect.Descriptor instead.
 func (*LockListRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{13}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LockListRequest) GetPrefix() []byte {
@@ -1077,7 +1401,7 @@ type LockListResponse struct {
 
 func (x *LockListResponse) Reset() {
 	*x = LockListResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[14]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1413,7 @@ func (x *LockListResponse) String() string {
 func (*LockListResponse) ProtoMessage() {}
 
 func (x *LockListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[14]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1426,7 @@ func (x *LockListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockListResponse.ProtoReflect.Descriptor instead.
 func (*LockListResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{14}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LockListResponse) GetHeader() *ResponseHeader {
@@ -1141,7 +1465,7 @@ type LockSummary struct {
 
 func (x *LockSummary) Reset() {
 	*x = LockSummary{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[15]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1477,7 @@ func (x *LockSummary) String() string {
 func (*LockSummary) ProtoMessage() {}
 
 func (x *LockSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[15]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1490,7 @@ func (x *LockSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockSummary.ProtoReflect.Descriptor instead.
 func (*LockSummary) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{15}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LockSummary) GetName() []byte {
@@ -1210,7 +1534,7 @@ type LockForceReleaseRequest struct {
 
 func (x *LockForceReleaseRequest) Reset() {
 	*x = LockForceReleaseRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[16]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1222,7 +1546,7 @@ func (x *LockForceReleaseRequest) String() string {
 func (*LockForceReleaseRequest) ProtoMessage() {}
 
 func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[16]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1235,7 +1559,7 @@ func (x *LockForceReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockForceReleaseRequest.ProtoReflect.Descriptor instead.
 func (*LockForceReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{16}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockForceReleaseRequest) GetName() []byte {
@@ -1270,7 +1594,7 @@ type LockSetPermitsRequest struct {
 
 func (x *LockSetPermitsRequest) Reset() {
 	*x = LockSetPermitsRequest{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[17]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1606,7 @@ func (x *LockSetPermitsRequest) String() string {
 func (*LockSetPermitsRequest) ProtoMessage() {}
 
 func (x *LockSetPermitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[17]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1619,7 @@ func (x *LockSetPermitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockSetPermitsRequest.ProtoReflect.Descriptor instead.
 func (*LockSetPermitsRequest) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{17}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LockSetPermitsRequest) GetName() []byte {
@@ -1321,7 +1645,7 @@ type LockSetPermitsResponse struct {
 
 func (x *LockSetPermitsResponse) Reset() {
 	*x = LockSetPermitsResponse{}
-	mi := &file_ringfence_v1_lock_proto_msgTypes[18]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1657,7 @@ func (x *LockSetPermitsResponse) String() string {
 func (*LockSetPermitsResponse) ProtoMessage() {}
 
 func (x *LockSetPermitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ringfence_v1_lock_proto_msgTypes[18]
+	mi := &file_ringfence_v1_lock_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1670,7 @@ func (x *LockSetPermitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockSetPermitsResponse.ProtoReflect.Descriptor instead.
 func (*LockSetPermitsResponse) Descriptor() ([]byte, []int) {
-	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{18}
+	return file_ringfence_v1_lock_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LockSetPermitsResponse) GetHeader() *ResponseHeader {
@@ -1360,7 +1684,26 @@ var File_ringfence_v1_lock_proto protoreflect.FileDescriptor
 
 const file_ringfence_v1_lock_proto_rawDesc = "" +
 	"\n" +
-	"\x17ringfence/v1/lock.proto\x12\fringfence.v1\x1a\x19ringfence/v1/common.proto\"\x86\x02\n" +
+	"\x17ringfence/v1/lock.proto\x12\fringfence.v1\x1a\x19ringfence/v1/common.proto\"\xa9\x02\n" +
+	"\x0fLockHoldRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
+	"\tholder_id\x18\x02 \x01(\x04R\bholderId\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12*\n" +
+	"\x04mode\x18\x05 \x01(\x0e2\x16.ringfence.v1.LockModeR\x04mode\x12\x18\n" +
+	"\apermits\x18\x06 \x01(\rR\apermits\x12\x14\n" +
+	"\x05value\x18\a \x01(\fR\x05value\x12\x17\n" +
+	"\await_ms\x18\b \x01(\x04R\x06waitMs\x12\x14\n" +
+	"\x05token\x18\t \x01(\x04R\x05token\x12-\n" +
+	"\x05state\x18\n" +
+	" \x01(\x0e2\x17.ringfence.v1.HoldStateR\x05state\"\xf5\x01\n" +
+	"\x10LockHoldResponse\x124\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12-\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x17.ringfence.v1.HoldStateR\x05state\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x1b\n" +
+	"\tholder_id\x18\x04 \x01(\x04R\bholderId\x12\x19\n" +
+	"\bvalid_ms\x18\x05 \x01(\x04R\avalidMs\x12.\n" +
+	"\x06reason\x18\x06 \x01(\x0e2\x16.ringfence.v1.HoldLossR\x06reason\"\x86\x02\n" +
 	"\x12LockAcquireRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1459,8 +1802,18 @@ const file_ringfence_v1_lock_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x18\n" +
 	"\apermits\x18\x02 \x01(\rR\apermits\"N\n" +
 	"\x16LockSetPermitsResponse\x124\n" +
-	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header2\xf5\x05\n" +
-	"\x04Lock\x12N\n" +
+	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header*i\n" +
+	"\tHoldState\x12\x1a\n" +
+	"\x16HOLD_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12HOLD_STATE_WAITING\x10\x01\x12\x13\n" +
+	"\x0fHOLD_STATE_HELD\x10\x02\x12\x13\n" +
+	"\x0fHOLD_STATE_LOST\x10\x03*Z\n" +
+	"\bHoldLoss\x12\x19\n" +
+	"\x15HOLD_LOSS_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17HOLD_LOSS_SESSION_ENDED\x10\x01\x12\x16\n" +
+	"\x12HOLD_LOSS_RELEASED\x10\x022\xbc\x06\n" +
+	"\x04Lock\x12E\n" +
+	"\x04Hold\x12\x1d.ringfence.v1.LockHoldRequest\x1a\x1e.ringfence.v1.LockHoldResponse\x12N\n" +
 	"\aAcquire\x12 .ringfence.v1.LockAcquireRequest\x1a!.ringfence.v1.LockAcquireResponse\x12T\n" +
 	"\n" +
 	"TryAcquire\x12#.ringfence.v1.LockTryAcquireRequest\x1a!.ringfence.v1.LockAcquireResponse\x12W\n" +
@@ -1472,7 +1825,7 @@ const file_ringfence_v1_lock_proto_rawDesc = "" +
 	"\x04List\x12\x1d.ringfence.v1.LockListRequest\x1a\x1e.ringfence.v1.LockListResponse\x12X\n" +
 	"\fForceRelease\x12%.ringfence.v1.LockForceReleaseRequest\x1a!.ringfence.v1.LockReleaseResponse\x12W\n" +
 	"\n" +
-	"SetPermits\x12#.ringfence.v1.LockSetPermitsRequest\x1a$.ringfence.v1.LockSetPermitsResponseb\x06proto3"
+	"SetPermits\x12#.ringfence.v1.LockSetPermitsRequest\x1a$.ringfence.v1.LockSetPermitsResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_lock_proto_rawDescOnce sync.Once
@@ -1486,78 +1839,90 @@ func file_ringfence_v1_lock_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_lock_proto_rawDescData
 }
 
-var file_ringfence_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_ringfence_v1_lock_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_ringfence_v1_lock_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_ringfence_v1_lock_proto_goTypes = []any{
-	(*LockAcquireRequest)(nil),      // 0: ringfence.v1.LockAcquireRequest
-	(*LockAcquireResponse)(nil),     // 1: ringfence.v1.LockAcquireResponse
-	(*LockTryAcquireRequest)(nil),   // 2: ringfence.v1.LockTryAcquireRequest
-	(*LockAcquireAllRequest)(nil),   // 3: ringfence.v1.LockAcquireAllRequest
-	(*LockSetMember)(nil),           // 4: ringfence.v1.LockSetMember
-	(*LockSetSession)(nil),          // 5: ringfence.v1.LockSetSession
-	(*LockAcquireAllResponse)(nil),  // 6: ringfence.v1.LockAcquireAllResponse
-	(*LockReleaseRequest)(nil),      // 7: ringfence.v1.LockReleaseRequest
-	(*LockReleaseResponse)(nil),     // 8: ringfence.v1.LockReleaseResponse
-	(*LockValidateRequest)(nil),     // 9: ringfence.v1.LockValidateRequest
-	(*LockValidateResponse)(nil),    // 10: ringfence.v1.LockValidateResponse
-	(*LockDescribeRequest)(nil),     // 11: ringfence.v1.LockDescribeRequest
-	(*LockDescribeResponse)(nil),    // 12: ringfence.v1.LockDescribeResponse
-	(*LockListRequest)(nil),         // 13: ringfence.v1.LockListRequest
-	(*LockListResponse)(nil),        // 14: ringfence.v1.LockListResponse
-	(*LockSummary)(nil),             // 15: ringfence.v1.LockSummary
-	(*LockForceReleaseRequest)(nil), // 16: ringfence.v1.LockForceReleaseRequest
-	(*LockSetPermitsRequest)(nil),   // 17: ringfence.v1.LockSetPermitsRequest
-	(*LockSetPermitsResponse)(nil),  // 18: ringfence.v1.LockSetPermitsResponse
-	(LockMode)(0),                   // 19: ringfence.v1.LockMode
-	(*ResponseHeader)(nil),          // 20: ringfence.v1.ResponseHeader
-	(*Claim)(nil),                   // 21: ringfence.v1.Claim
-	(Consistency)(0),                // 22: ringfence.v1.Consistency
+	(HoldState)(0),                  // 0: ringfence.v1.HoldState
+	(HoldLoss)(0),                   // 1: ringfence.v1.HoldLoss
+	(*LockHoldRequest)(nil),         // 2: ringfence.v1.LockHoldRequest
+	(*LockHoldResponse)(nil),        // 3: ringfence.v1.LockHoldResponse
+	(*LockAcquireRequest)(nil),      // 4: ringfence.v1.LockAcquireRequest
+	(*LockAcquireResponse)(nil),     // 5: ringfence.v1.LockAcquireResponse
+	(*LockTryAcquireRequest)(nil),   // 6: ringfence.v1.LockTryAcquireRequest
+	(*LockAcquireAllRequest)(nil),   // 7: ringfence.v1.LockAcquireAllRequest
+	(*LockSetMember)(nil),           // 8: ringfence.v1.LockSetMember
+	(*LockSetSession)(nil),          // 9: ringfence.v1.LockSetSession
+	(*LockAcquireAllResponse)(nil),  // 10: ringfence.v1.LockAcquireAllResponse
+	(*LockReleaseRequest)(nil),      // 11: ringfence.v1.LockReleaseRequest
+	(*LockReleaseResponse)(nil),     // 12: ringfence.v1.LockReleaseResponse
+	(*LockValidateRequest)(nil),     // 13: ringfence.v1.LockValidateRequest
+	(*LockValidateResponse)(nil),    // 14: ringfence.v1.LockValidateResponse
+	(*LockDescribeRequest)(nil),     // 15: ringfence.v1.LockDescribeRequest
+	(*LockDescribeResponse)(nil),    // 16: ringfence.v1.LockDescribeResponse
+	(*LockListRequest)(nil),         // 17: ringfence.v1.LockListRequest
+	(*LockListResponse)(nil),        // 18: ringfence.v1.LockListResponse
+	(*LockSummary)(nil),             // 19: ringfence.v1.LockSummary
+	(*LockForceReleaseRequest)(nil), // 20: ringfence.v1.LockForceReleaseRequest
+	(*LockSetPermitsRequest)(nil),   // 21: ringfence.v1.LockSetPermitsRequest
+	(*LockSetPermitsResponse)(nil),  // 22: ringfence.v1.LockSetPermitsResponse
+	(LockMode)(0),                   // 23: ringfence.v1.LockMode
+	(*ResponseHeader)(nil),          // 24: ringfence.v1.ResponseHeader
+	(*Claim)(nil),                   // 25: ringfence.v1.Claim
+	(Consistency)(0),                // 26: ringfence.v1.Consistency
 }
 var file_ringfence_v1_lock_proto_depIdxs = []int32{
-	19, // 0: ringfence.v1.LockAcquireRequest.mode:type_name -> ringfence.v1.LockMode
-	20, // 1: ringfence.v1.LockAcquireResponse.header:type_name -> ringfence.v1.ResponseHeader
-	21, // 2: ringfence.v1.LockAcquireResponse.claim:type_name -> ringfence.v1.Claim
-	19, // 3: ringfence.v1.LockTryAcquireRequest.mode:type_name -> ringfence.v1.LockMode
-	4,  // 4: ringfence.v1.LockAcquireAllRequest.locks:type_name -> ringfence.v1.LockSetMember
-	5,  // 5: ringfence.v1.LockAcquireAllRequest.open_session:type_name -> ringfence.v1.LockSetSession
-	19, // 6: ringfence.v1.LockSetMember.mode:type_name -> ringfence.v1.LockMode
-	20, // 7: ringfence.v1.LockAcquireAllResponse.header:type_name -> ringfence.v1.ResponseHeader
-	21, // 8: ringfence.v1.LockAcquireAllResponse.claims:type_name -> ringfence.v1.Claim
-	20, // 9: ringfence.v1.LockReleaseResponse.header:type_name -> ringfence.v1.ResponseHeader
-	21, // 10: ringfence.v1.LockReleaseResponse.claim:type_name -> ringfence.v1.Claim
-	22, // 11: ringfence.v1.LockValidateRequest.consistency:type_name -> ringfence.v1.Consistency
-	20, // 12: ringfence.v1.LockValidateResponse.header:type_name -> ringfence.v1.ResponseHeader
-	22, // 13: ringfence.v1.LockDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
-	20, // 14: ringfence.v1.LockDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	21, // 15: ringfence.v1.LockDescribeResponse.owners:type_name -> ringfence.v1.Claim
-	21, // 16: ringfence.v1.LockDescribeResponse.waiters:type_name -> ringfence.v1.Claim
-	22, // 17: ringfence.v1.LockListRequest.consistency:type_name -> ringfence.v1.Consistency
-	20, // 18: ringfence.v1.LockListResponse.header:type_name -> ringfence.v1.ResponseHeader
-	15, // 19: ringfence.v1.LockListResponse.locks:type_name -> ringfence.v1.LockSummary
-	21, // 20: ringfence.v1.LockSummary.owner:type_name -> ringfence.v1.Claim
-	20, // 21: ringfence.v1.LockSetPermitsResponse.header:type_name -> ringfence.v1.ResponseHeader
-	0,  // 22: ringfence.v1.Lock.Acquire:input_type -> ringfence.v1.LockAcquireRequest
-	2,  // 23: ringfence.v1.Lock.TryAcquire:input_type -> ringfence.v1.LockTryAcquireRequest
-	3,  // 24: ringfence.v1.Lock.AcquireAll:input_type -> ringfence.v1.LockAcquireAllRequest
-	7,  // 25: ringfence.v1.Lock.Release:input_type -> ringfence.v1.LockReleaseRequest
-	9,  // 26: ringfence.v1.Lock.Validate:input_type -> ringfence.v1.LockValidateRequest
-	11, // 27: ringfence.v1.Lock.Describe:input_type -> ringfence.v1.LockDescribeRequest
-	13, // 28: ringfence.v1.Lock.List:input_type -> ringfence.v1.LockListRequest
-	16, // 29: ringfence.v1.Lock.ForceRelease:input_type -> ringfence.v1.LockForceReleaseRequest
-	17, // 30: ringfence.v1.Lock.SetPermits:input_type -> ringfence.v1.LockSetPermitsRequest
-	1,  // 31: ringfence.v1.Lock.Acquire:output_type -> ringfence.v1.LockAcquireResponse
-	1,  // 32: ringfence.v1.Lock.TryAcquire:output_type -> ringfence.v1.LockAcquireResponse
-	6,  // 33: ringfence.v1.Lock.AcquireAll:output_type -> ringfence.v1.LockAcquireAllResponse
-	8,  // 34: ringfence.v1.Lock.Release:output_type -> ringfence.v1.LockReleaseResponse
-	10, // 35: ringfence.v1.Lock.Validate:output_type -> ringfence.v1.LockValidateResponse
-	12, // 36: ringfence.v1.Lock.Describe:output_type -> ringfence.v1.LockDescribeResponse
-	14, // 37: ringfence.v1.Lock.List:output_type -> ringfence.v1.LockListResponse
-	8,  // 38: ringfence.v1.Lock.ForceRelease:output_type -> ringfence.v1.LockReleaseResponse
-	18, // 39: ringfence.v1.Lock.SetPermits:output_type -> ringfence.v1.LockSetPermitsResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	23, // 0: ringfence.v1.LockHoldRequest.mode:type_name -> ringfence.v1.LockMode
+	0,  // 1: ringfence.v1.LockHoldRequest.state:type_name -> ringfence.v1.HoldState
+	24, // 2: ringfence.v1.LockHoldResponse.header:type_name -> ringfence.v1.ResponseHeader
+	0,  // 3: ringfence.v1.LockHoldResponse.state:type_name -> ringfence.v1.HoldState
+	1,  // 4: ringfence.v1.LockHoldResponse.reason:type_name -> ringfence.v1.HoldLoss
+	23, // 5: ringfence.v1.LockAcquireRequest.mode:type_name -> ringfence.v1.LockMode
+	24, // 6: ringfence.v1.LockAcquireResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 7: ringfence.v1.LockAcquireResponse.claim:type_name -> ringfence.v1.Claim
+	23, // 8: ringfence.v1.LockTryAcquireRequest.mode:type_name -> ringfence.v1.LockMode
+	8,  // 9: ringfence.v1.LockAcquireAllRequest.locks:type_name -> ringfence.v1.LockSetMember
+	9,  // 10: ringfence.v1.LockAcquireAllRequest.open_session:type_name -> ringfence.v1.LockSetSession
+	23, // 11: ringfence.v1.LockSetMember.mode:type_name -> ringfence.v1.LockMode
+	24, // 12: ringfence.v1.LockAcquireAllResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 13: ringfence.v1.LockAcquireAllResponse.claims:type_name -> ringfence.v1.Claim
+	24, // 14: ringfence.v1.LockReleaseResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 15: ringfence.v1.LockReleaseResponse.claim:type_name -> ringfence.v1.Claim
+	26, // 16: ringfence.v1.LockValidateRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 17: ringfence.v1.LockValidateResponse.header:type_name -> ringfence.v1.ResponseHeader
+	26, // 18: ringfence.v1.LockDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 19: ringfence.v1.LockDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	25, // 20: ringfence.v1.LockDescribeResponse.owners:type_name -> ringfence.v1.Claim
+	25, // 21: ringfence.v1.LockDescribeResponse.waiters:type_name -> ringfence.v1.Claim
+	26, // 22: ringfence.v1.LockListRequest.consistency:type_name -> ringfence.v1.Consistency
+	24, // 23: ringfence.v1.LockListResponse.header:type_name -> ringfence.v1.ResponseHeader
+	19, // 24: ringfence.v1.LockListResponse.locks:type_name -> ringfence.v1.LockSummary
+	25, // 25: ringfence.v1.LockSummary.owner:type_name -> ringfence.v1.Claim
+	24, // 26: ringfence.v1.LockSetPermitsResponse.header:type_name -> ringfence.v1.ResponseHeader
+	2,  // 27: ringfence.v1.Lock.Hold:input_type -> ringfence.v1.LockHoldRequest
+	4,  // 28: ringfence.v1.Lock.Acquire:input_type -> ringfence.v1.LockAcquireRequest
+	6,  // 29: ringfence.v1.Lock.TryAcquire:input_type -> ringfence.v1.LockTryAcquireRequest
+	7,  // 30: ringfence.v1.Lock.AcquireAll:input_type -> ringfence.v1.LockAcquireAllRequest
+	11, // 31: ringfence.v1.Lock.Release:input_type -> ringfence.v1.LockReleaseRequest
+	13, // 32: ringfence.v1.Lock.Validate:input_type -> ringfence.v1.LockValidateRequest
+	15, // 33: ringfence.v1.Lock.Describe:input_type -> ringfence.v1.LockDescribeRequest
+	17, // 34: ringfence.v1.Lock.List:input_type -> ringfence.v1.LockListRequest
+	20, // 35: ringfence.v1.Lock.ForceRelease:input_type -> ringfence.v1.LockForceReleaseRequest
+	21, // 36: ringfence.v1.Lock.SetPermits:input_type -> ringfence.v1.LockSetPermitsRequest
+	3,  // 37: ringfence.v1.Lock.Hold:output_type -> ringfence.v1.LockHoldResponse
+	5,  // 38: ringfence.v1.Lock.Acquire:output_type -> ringfence.v1.LockAcquireResponse
+	5,  // 39: ringfence.v1.Lock.TryAcquire:output_type -> ringfence.v1.LockAcquireResponse
+	10, // 40: ringfence.v1.Lock.AcquireAll:output_type -> ringfence.v1.LockAcquireAllResponse
+	12, // 41: ringfence.v1.Lock.Release:output_type -> ringfence.v1.LockReleaseResponse
+	14, // 42: ringfence.v1.Lock.Validate:output_type -> ringfence.v1.LockValidateResponse
+	16, // 43: ringfence.v1.Lock.Describe:output_type -> ringfence.v1.LockDescribeResponse
+	18, // 44: ringfence.v1.Lock.List:output_type -> ringfence.v1.LockListResponse
+	12, // 45: ringfence.v1.Lock.ForceRelease:output_type -> ringfence.v1.LockReleaseResponse
+	22, // 46: ringfence.v1.Lock.SetPermits:output_type -> ringfence.v1.LockSetPermitsResponse
+	37, // [37:47] is the sub-list for method output_type
+	27, // [27:37] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_lock_proto_init() }
@@ -1571,13 +1936,14 @@ func file_ringfence_v1_lock_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_lock_proto_rawDesc), len(file_ringfence_v1_lock_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   19,
+			NumEnums:      2,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_ringfence_v1_lock_proto_goTypes,
 		DependencyIndexes: file_ringfence_v1_lock_proto_depIdxs,
+		EnumInfos:         file_ringfence_v1_lock_proto_enumTypes,
 		MessageInfos:      file_ringfence_v1_lock_proto_msgTypes,
 	}.Build()
 	File_ringfence_v1_lock_proto = out.File

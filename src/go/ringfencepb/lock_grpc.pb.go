@@ -18,6 +18,7 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	Lock_Hold_FullMethodName         = "/ringfence.v1.Lock/Hold"
 	Lock_Acquire_FullMethodName      = "/ringfence.v1.Lock/Acquire"
 	Lock_TryAcquire_FullMethodName   = "/ringfence.v1.Lock/TryAcquire"
 	Lock_AcquireAll_FullMethodName   = "/ringfence.v1.Lock/AcquireAll"
@@ -40,6 +41,21 @@ const (
 // A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
 // must not begin or end with "/".
 type LockClient interface {
+	// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
+	// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
+	// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
+	// `value`. Needs version 0.4.0.
+	//
+	// Without a token, the call opens the holder's session and queues its claim, unless they exist.
+	// With a token it creates nothing: it renews the session, or reports that the claim is lost.
+	//
+	// The member answers at once if the state differs from the request's. Otherwise it waits for a
+	// change, for at most a fifth of the TTL, half of the call's deadline, and 10 seconds. It is
+	// always safe to resend a request. A cancelled call withdraws nothing.
+	//
+	// Errors: INVALID_NAME, LIMIT_EXCEEDED, TTL_OUT_OF_RANGE, PERMITS_MISMATCH, SESSION_FOREIGN;
+	// INVALID_ARGUMENT if the call changes the name, mode or value of a hold.
+	Hold(ctx context.Context, in *LockHoldRequest, opts ...grpc.CallOption) (*LockHoldResponse, error)
 	// Claims the lock and waits until it is granted. A second call with the same session and suffix
 	// finds the first claim and keeps its place, so it is safe to resend the request to any member.
 	//
@@ -87,6 +103,16 @@ type lockClient struct {
 
 func NewLockClient(cc grpc.ClientConnInterface) LockClient {
 	return &lockClient{cc}
+}
+
+func (c *lockClient) Hold(ctx context.Context, in *LockHoldRequest, opts ...grpc.CallOption) (*LockHoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LockHoldResponse)
+	err := c.cc.Invoke(ctx, Lock_Hold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *lockClient) Acquire(ctx context.Context, in *LockAcquireRequest, opts ...grpc.CallOption) (*LockAcquireResponse, error) {
@@ -190,6 +216,21 @@ func (c *lockClient) SetPermits(ctx context.Context, in *LockSetPermitsRequest, 
 // A lock's name is 1 to 1024 bytes of UTF-8 without control characters. Before feature level 2, it
 // must not begin or end with "/".
 type LockServer interface {
+	// Takes a lock and keeps it. Repeat this call, at any member, with the `token` and `state` of the
+	// last response. Work only while the state is HELD and `valid_ms` hasn't passed. Session.Close
+	// with `holder_id` ends the hold, and so does a TTL without a call. To join an election, give a
+	// `value`. Needs version 0.4.0.
+	//
+	// Without a token, the call opens the holder's session and queues its claim, unless they exist.
+	// With a token it creates nothing: it renews the session, or reports that the claim is lost.
+	//
+	// The member answers at once if the state differs from the request's. Otherwise it waits for a
+	// change, for at most a fifth of the TTL, half of the call's deadline, and 10 seconds. It is
+	// always safe to resend a request. A cancelled call withdraws nothing.
+	//
+	// Errors: INVALID_NAME, LIMIT_EXCEEDED, TTL_OUT_OF_RANGE, PERMITS_MISMATCH, SESSION_FOREIGN;
+	// INVALID_ARGUMENT if the call changes the name, mode or value of a hold.
+	Hold(context.Context, *LockHoldRequest) (*LockHoldResponse, error)
 	// Claims the lock and waits until it is granted. A second call with the same session and suffix
 	// finds the first claim and keeps its place, so it is safe to resend the request to any member.
 	//
@@ -239,6 +280,9 @@ type LockServer interface {
 // pointer dereference when methods are called.
 type UnimplementedLockServer struct{}
 
+func (UnimplementedLockServer) Hold(context.Context, *LockHoldRequest) (*LockHoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
+}
 func (UnimplementedLockServer) Acquire(context.Context, *LockAcquireRequest) (*LockAcquireResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Acquire not implemented")
 }
@@ -285,6 +329,24 @@ func RegisterLockServer(s grpc.ServiceRegistrar, srv LockServer) {
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&Lock_ServiceDesc, srv)
+}
+
+func _Lock_Hold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LockHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LockServer).Hold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Lock_Hold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LockServer).Hold(ctx, req.(*LockHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _Lock_Acquire_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -456,6 +518,10 @@ var Lock_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "ringfence.v1.Lock",
 	HandlerType: (*LockServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Hold",
+			Handler:    _Lock_Hold_Handler,
+		},
 		{
 			MethodName: "Acquire",
 			Handler:    _Lock_Acquire_Handler,

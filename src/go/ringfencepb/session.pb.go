@@ -20,6 +20,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Whether a renewal lists its session's claims.
+type ClaimsReport int32
+
+const (
+	// The member never lists claims, because its version is before 0.4.0.
+	ClaimsReport_CLAIMS_REPORT_UNSUPPORTED ClaimsReport = 0
+	// The lists have all of the session's claims.
+	ClaimsReport_CLAIMS_REPORT_COMPLETE ClaimsReport = 1
+	// The renewal counts, but says nothing about claims. Either the member didn't catch up within a
+	// tenth of the TTL or a second, or the message's sessions have over 20000 keys. Check the claims
+	// at another member, or renew fewer sessions in one message.
+	ClaimsReport_CLAIMS_REPORT_OMITTED ClaimsReport = 2
+)
+
+// Enum value maps for ClaimsReport.
+var (
+	ClaimsReport_name = map[int32]string{
+		0: "CLAIMS_REPORT_UNSUPPORTED",
+		1: "CLAIMS_REPORT_COMPLETE",
+		2: "CLAIMS_REPORT_OMITTED",
+	}
+	ClaimsReport_value = map[string]int32{
+		"CLAIMS_REPORT_UNSUPPORTED": 0,
+		"CLAIMS_REPORT_COMPLETE":    1,
+		"CLAIMS_REPORT_OMITTED":     2,
+	}
+)
+
+func (x ClaimsReport) Enum() *ClaimsReport {
+	p := new(ClaimsReport)
+	*p = x
+	return p
+}
+
+func (x ClaimsReport) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ClaimsReport) Descriptor() protoreflect.EnumDescriptor {
+	return file_ringfence_v1_session_proto_enumTypes[0].Descriptor()
+}
+
+func (ClaimsReport) Type() protoreflect.EnumType {
+	return &file_ringfence_v1_session_proto_enumTypes[0]
+}
+
+func (x ClaimsReport) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ClaimsReport.Descriptor instead.
+func (ClaimsReport) EnumDescriptor() ([]byte, []int) {
+	return file_ringfence_v1_session_proto_rawDescGZIP(), []int{0}
+}
+
 type SessionOpenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long the session lives without a renewal: 500 to 9000000000000 ms; a day before level 2.
@@ -87,8 +142,9 @@ func (x *SessionOpenRequest) GetClaim() *SessionClaim {
 // The first claim of a new session. It has no suffix, and counts as attempt 1.
 type SessionClaim struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id for the session: random, 2^60 to 2^63 - 1. Never send the same id twice. If the call
-	// fails in any way, close this session: it may be open, and it may hold the lock.
+	// The id for the session: random, 2^60 to 2^63 - 1. You may resend the request as it is, but
+	// never use the id for another. If you give up after an error, close this session: it may be
+	// open, and it may hold the lock.
 	SessionId uint64 `protobuf:"varint,1,opt,name=session_id,json=sessionId,proto3" json:"session_id,omitempty"`
 	// This and the next three fields are as in LockAcquireRequest.
 	Name    []byte   `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
@@ -367,7 +423,15 @@ type SessionRenewal struct {
 	// False if the session has expired, was closed, or never existed. Its keys and claims are gone.
 	Alive bool `protobuf:"varint,2,opt,name=alive,proto3" json:"alive,omitempty"`
 	// The session's TTL, 0 if it isn't alive.
-	TtlMs         uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	TtlMs uint64 `protobuf:"varint,3,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// Says whether the next two fields list the session's claims.
+	Claims ClaimsReport `protobuf:"varint,4,opt,name=claims,proto3,enum=ringfence.v1.ClaimsReport" json:"claims,omitempty"`
+	// The tokens of the session's claims that own their locks. They come from the state at the
+	// header's revision, which is at least as new as the renewal. A claim is lost if neither list has
+	// its token, and you knew that token before you sent the renewal.
+	HeldTokens []uint64 `protobuf:"varint,5,rep,packed,name=held_tokens,json=heldTokens,proto3" json:"held_tokens,omitempty"`
+	// The tokens of the session's claims that wait.
+	WaitingTokens []uint64 `protobuf:"varint,6,rep,packed,name=waiting_tokens,json=waitingTokens,proto3" json:"waiting_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -421,6 +485,27 @@ func (x *SessionRenewal) GetTtlMs() uint64 {
 		return x.TtlMs
 	}
 	return 0
+}
+
+func (x *SessionRenewal) GetClaims() ClaimsReport {
+	if x != nil {
+		return x.Claims
+	}
+	return ClaimsReport_CLAIMS_REPORT_UNSUPPORTED
+}
+
+func (x *SessionRenewal) GetHeldTokens() []uint64 {
+	if x != nil {
+		return x.HeldTokens
+	}
+	return nil
+}
+
+func (x *SessionRenewal) GetWaitingTokens() []uint64 {
+	if x != nil {
+		return x.WaitingTokens
+	}
+	return nil
 }
 
 type SessionCloseRequest struct {
@@ -895,12 +980,16 @@ const file_ringfence_v1_session_proto_rawDesc = "" +
 	"\x14SessionRenewResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.ringfence.v1.ResponseHeaderR\x06header\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\x04R\arequest\x128\n" +
-	"\brenewals\x18\x03 \x03(\v2\x1c.ringfence.v1.SessionRenewalR\brenewals\"\\\n" +
+	"\brenewals\x18\x03 \x03(\v2\x1c.ringfence.v1.SessionRenewalR\brenewals\"\xd8\x01\n" +
 	"\x0eSessionRenewal\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\x12\x14\n" +
 	"\x05alive\x18\x02 \x01(\bR\x05alive\x12\x15\n" +
-	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\"4\n" +
+	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x122\n" +
+	"\x06claims\x18\x04 \x01(\x0e2\x1a.ringfence.v1.ClaimsReportR\x06claims\x12\x1f\n" +
+	"\vheld_tokens\x18\x05 \x03(\x04R\n" +
+	"heldTokens\x12%\n" +
+	"\x0ewaiting_tokens\x18\x06 \x03(\x04R\rwaitingTokens\"4\n" +
 	"\x13SessionCloseRequest\x12\x1d\n" +
 	"\n" +
 	"session_id\x18\x01 \x01(\x04R\tsessionId\"f\n" +
@@ -932,14 +1021,18 @@ const file_ringfence_v1_session_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x03 \x01(\x04R\x05ttlMs\x12!\n" +
 	"\fremaining_ms\x18\x04 \x01(\x04R\vremainingMs\x12$\n" +
 	"\x0eopened_wall_ms\x18\x05 \x01(\x04R\fopenedWallMs\x12\x12\n" +
-	"\x04keys\x18\x06 \x01(\x04R\x04keys2\xf4\x03\n" +
+	"\x04keys\x18\x06 \x01(\x04R\x04keys*d\n" +
+	"\fClaimsReport\x12\x1d\n" +
+	"\x19CLAIMS_REPORT_UNSUPPORTED\x10\x00\x12\x1a\n" +
+	"\x16CLAIMS_REPORT_COMPLETE\x10\x01\x12\x19\n" +
+	"\x15CLAIMS_REPORT_OMITTED\x10\x022\xf4\x03\n" +
 	"\aSession\x12K\n" +
 	"\x04Open\x12 .ringfence.v1.SessionOpenRequest\x1a!.ringfence.v1.SessionOpenResponse\x12R\n" +
 	"\x05Renew\x12!.ringfence.v1.SessionRenewRequest\x1a\".ringfence.v1.SessionRenewResponse(\x010\x01\x12R\n" +
 	"\tRenewOnce\x12!.ringfence.v1.SessionRenewRequest\x1a\".ringfence.v1.SessionRenewResponse\x12N\n" +
 	"\x05Close\x12!.ringfence.v1.SessionCloseRequest\x1a\".ringfence.v1.SessionCloseResponse\x12W\n" +
 	"\bDescribe\x12$.ringfence.v1.SessionDescribeRequest\x1a%.ringfence.v1.SessionDescribeResponse\x12K\n" +
-	"\x04List\x12 .ringfence.v1.SessionListRequest\x1a!.ringfence.v1.SessionListResponseb\x06proto3"
+	"\x04List\x12 .ringfence.v1.SessionListRequest\x1a!.ringfence.v1.SessionListResponseB\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_session_proto_rawDescOnce sync.Once
@@ -953,57 +1046,60 @@ func file_ringfence_v1_session_proto_rawDescGZIP() []byte {
 	return file_ringfence_v1_session_proto_rawDescData
 }
 
+var file_ringfence_v1_session_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_ringfence_v1_session_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_ringfence_v1_session_proto_goTypes = []any{
-	(*SessionOpenRequest)(nil),      // 0: ringfence.v1.SessionOpenRequest
-	(*SessionClaim)(nil),            // 1: ringfence.v1.SessionClaim
-	(*SessionOpenResponse)(nil),     // 2: ringfence.v1.SessionOpenResponse
-	(*SessionRenewRequest)(nil),     // 3: ringfence.v1.SessionRenewRequest
-	(*SessionRenewResponse)(nil),    // 4: ringfence.v1.SessionRenewResponse
-	(*SessionRenewal)(nil),          // 5: ringfence.v1.SessionRenewal
-	(*SessionCloseRequest)(nil),     // 6: ringfence.v1.SessionCloseRequest
-	(*SessionCloseResponse)(nil),    // 7: ringfence.v1.SessionCloseResponse
-	(*SessionDescribeRequest)(nil),  // 8: ringfence.v1.SessionDescribeRequest
-	(*SessionDescribeResponse)(nil), // 9: ringfence.v1.SessionDescribeResponse
-	(*SessionListRequest)(nil),      // 10: ringfence.v1.SessionListRequest
-	(*SessionListResponse)(nil),     // 11: ringfence.v1.SessionListResponse
-	(*SessionInfo)(nil),             // 12: ringfence.v1.SessionInfo
-	(LockMode)(0),                   // 13: ringfence.v1.LockMode
-	(*ResponseHeader)(nil),          // 14: ringfence.v1.ResponseHeader
-	(*Claim)(nil),                   // 15: ringfence.v1.Claim
-	(Consistency)(0),                // 16: ringfence.v1.Consistency
+	(ClaimsReport)(0),               // 0: ringfence.v1.ClaimsReport
+	(*SessionOpenRequest)(nil),      // 1: ringfence.v1.SessionOpenRequest
+	(*SessionClaim)(nil),            // 2: ringfence.v1.SessionClaim
+	(*SessionOpenResponse)(nil),     // 3: ringfence.v1.SessionOpenResponse
+	(*SessionRenewRequest)(nil),     // 4: ringfence.v1.SessionRenewRequest
+	(*SessionRenewResponse)(nil),    // 5: ringfence.v1.SessionRenewResponse
+	(*SessionRenewal)(nil),          // 6: ringfence.v1.SessionRenewal
+	(*SessionCloseRequest)(nil),     // 7: ringfence.v1.SessionCloseRequest
+	(*SessionCloseResponse)(nil),    // 8: ringfence.v1.SessionCloseResponse
+	(*SessionDescribeRequest)(nil),  // 9: ringfence.v1.SessionDescribeRequest
+	(*SessionDescribeResponse)(nil), // 10: ringfence.v1.SessionDescribeResponse
+	(*SessionListRequest)(nil),      // 11: ringfence.v1.SessionListRequest
+	(*SessionListResponse)(nil),     // 12: ringfence.v1.SessionListResponse
+	(*SessionInfo)(nil),             // 13: ringfence.v1.SessionInfo
+	(LockMode)(0),                   // 14: ringfence.v1.LockMode
+	(*ResponseHeader)(nil),          // 15: ringfence.v1.ResponseHeader
+	(*Claim)(nil),                   // 16: ringfence.v1.Claim
+	(Consistency)(0),                // 17: ringfence.v1.Consistency
 }
 var file_ringfence_v1_session_proto_depIdxs = []int32{
-	1,  // 0: ringfence.v1.SessionOpenRequest.claim:type_name -> ringfence.v1.SessionClaim
-	13, // 1: ringfence.v1.SessionClaim.mode:type_name -> ringfence.v1.LockMode
-	14, // 2: ringfence.v1.SessionOpenResponse.header:type_name -> ringfence.v1.ResponseHeader
-	15, // 3: ringfence.v1.SessionOpenResponse.claim:type_name -> ringfence.v1.Claim
-	14, // 4: ringfence.v1.SessionRenewResponse.header:type_name -> ringfence.v1.ResponseHeader
-	5,  // 5: ringfence.v1.SessionRenewResponse.renewals:type_name -> ringfence.v1.SessionRenewal
-	14, // 6: ringfence.v1.SessionCloseResponse.header:type_name -> ringfence.v1.ResponseHeader
-	16, // 7: ringfence.v1.SessionDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
-	14, // 8: ringfence.v1.SessionDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
-	12, // 9: ringfence.v1.SessionDescribeResponse.session:type_name -> ringfence.v1.SessionInfo
-	16, // 10: ringfence.v1.SessionListRequest.consistency:type_name -> ringfence.v1.Consistency
-	14, // 11: ringfence.v1.SessionListResponse.header:type_name -> ringfence.v1.ResponseHeader
-	12, // 12: ringfence.v1.SessionListResponse.sessions:type_name -> ringfence.v1.SessionInfo
-	0,  // 13: ringfence.v1.Session.Open:input_type -> ringfence.v1.SessionOpenRequest
-	3,  // 14: ringfence.v1.Session.Renew:input_type -> ringfence.v1.SessionRenewRequest
-	3,  // 15: ringfence.v1.Session.RenewOnce:input_type -> ringfence.v1.SessionRenewRequest
-	6,  // 16: ringfence.v1.Session.Close:input_type -> ringfence.v1.SessionCloseRequest
-	8,  // 17: ringfence.v1.Session.Describe:input_type -> ringfence.v1.SessionDescribeRequest
-	10, // 18: ringfence.v1.Session.List:input_type -> ringfence.v1.SessionListRequest
-	2,  // 19: ringfence.v1.Session.Open:output_type -> ringfence.v1.SessionOpenResponse
-	4,  // 20: ringfence.v1.Session.Renew:output_type -> ringfence.v1.SessionRenewResponse
-	4,  // 21: ringfence.v1.Session.RenewOnce:output_type -> ringfence.v1.SessionRenewResponse
-	7,  // 22: ringfence.v1.Session.Close:output_type -> ringfence.v1.SessionCloseResponse
-	9,  // 23: ringfence.v1.Session.Describe:output_type -> ringfence.v1.SessionDescribeResponse
-	11, // 24: ringfence.v1.Session.List:output_type -> ringfence.v1.SessionListResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	2,  // 0: ringfence.v1.SessionOpenRequest.claim:type_name -> ringfence.v1.SessionClaim
+	14, // 1: ringfence.v1.SessionClaim.mode:type_name -> ringfence.v1.LockMode
+	15, // 2: ringfence.v1.SessionOpenResponse.header:type_name -> ringfence.v1.ResponseHeader
+	16, // 3: ringfence.v1.SessionOpenResponse.claim:type_name -> ringfence.v1.Claim
+	15, // 4: ringfence.v1.SessionRenewResponse.header:type_name -> ringfence.v1.ResponseHeader
+	6,  // 5: ringfence.v1.SessionRenewResponse.renewals:type_name -> ringfence.v1.SessionRenewal
+	0,  // 6: ringfence.v1.SessionRenewal.claims:type_name -> ringfence.v1.ClaimsReport
+	15, // 7: ringfence.v1.SessionCloseResponse.header:type_name -> ringfence.v1.ResponseHeader
+	17, // 8: ringfence.v1.SessionDescribeRequest.consistency:type_name -> ringfence.v1.Consistency
+	15, // 9: ringfence.v1.SessionDescribeResponse.header:type_name -> ringfence.v1.ResponseHeader
+	13, // 10: ringfence.v1.SessionDescribeResponse.session:type_name -> ringfence.v1.SessionInfo
+	17, // 11: ringfence.v1.SessionListRequest.consistency:type_name -> ringfence.v1.Consistency
+	15, // 12: ringfence.v1.SessionListResponse.header:type_name -> ringfence.v1.ResponseHeader
+	13, // 13: ringfence.v1.SessionListResponse.sessions:type_name -> ringfence.v1.SessionInfo
+	1,  // 14: ringfence.v1.Session.Open:input_type -> ringfence.v1.SessionOpenRequest
+	4,  // 15: ringfence.v1.Session.Renew:input_type -> ringfence.v1.SessionRenewRequest
+	4,  // 16: ringfence.v1.Session.RenewOnce:input_type -> ringfence.v1.SessionRenewRequest
+	7,  // 17: ringfence.v1.Session.Close:input_type -> ringfence.v1.SessionCloseRequest
+	9,  // 18: ringfence.v1.Session.Describe:input_type -> ringfence.v1.SessionDescribeRequest
+	11, // 19: ringfence.v1.Session.List:input_type -> ringfence.v1.SessionListRequest
+	3,  // 20: ringfence.v1.Session.Open:output_type -> ringfence.v1.SessionOpenResponse
+	5,  // 21: ringfence.v1.Session.Renew:output_type -> ringfence.v1.SessionRenewResponse
+	5,  // 22: ringfence.v1.Session.RenewOnce:output_type -> ringfence.v1.SessionRenewResponse
+	8,  // 23: ringfence.v1.Session.Close:output_type -> ringfence.v1.SessionCloseResponse
+	10, // 24: ringfence.v1.Session.Describe:output_type -> ringfence.v1.SessionDescribeResponse
+	12, // 25: ringfence.v1.Session.List:output_type -> ringfence.v1.SessionListResponse
+	20, // [20:26] is the sub-list for method output_type
+	14, // [14:20] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_ringfence_v1_session_proto_init() }
@@ -1017,13 +1113,14 @@ func file_ringfence_v1_session_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ringfence_v1_session_proto_rawDesc), len(file_ringfence_v1_session_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_ringfence_v1_session_proto_goTypes,
 		DependencyIndexes: file_ringfence_v1_session_proto_depIdxs,
+		EnumInfos:         file_ringfence_v1_session_proto_enumTypes,
 		MessageInfos:      file_ringfence_v1_session_proto_msgTypes,
 	}.Build()
 	File_ringfence_v1_session_proto = out.File

@@ -216,7 +216,7 @@ type WatchRequest_Cancel struct {
 }
 
 type WatchRequest_Progress struct {
-	// Asks for a WatchProgress of every watch of the stream.
+	// Asks for a WatchProgress of every watch of the stream, except those from a future revision.
 	Progress *WatchProgressRequest `protobuf:"bytes,3,opt,name=progress,proto3,oneof"`
 }
 
@@ -248,7 +248,7 @@ type WatchCreate struct {
 	// Send the previous version with each event, if history still has it; see Event.prev_kv.
 	PrevKv bool `protobuf:"varint,9,opt,name=prev_kv,json=prevKv,proto3" json:"prev_kv,omitempty"`
 	// Send a WatchProgress at least this often while nothing happens, 100 to 3600000 ms; 0 means
-	// 10000.
+	// 10000. A watch from a future revision sends none until the revision before its start exists.
 	ProgressIntervalMs uint64 `protobuf:"varint,10,opt,name=progress_interval_ms,json=progressIntervalMs,proto3" json:"progress_interval_ms,omitempty"`
 	// Send a large revision in several messages; see WatchEvents.more. Clients should set it.
 	//
@@ -881,7 +881,8 @@ type WatchCanceled struct {
 	Message string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// A new watch must start above this revision.
 	CompactedRevision uint64 `protobuf:"varint,3,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"`
-	// Resume from this revision; all earlier ones were delivered.
+	// Resume from this revision; all earlier ones were delivered. If it is 0 and the watch began with
+	// a snapshot, that snapshot isn't whole: ask for a new one.
 	NextRevision  uint64 `protobuf:"varint,4,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1011,7 +1012,7 @@ const file_ringfence_v1_watch_proto_rawDesc = "" +
 	"\x12REASON_UNAVAILABLE\x10\x03\x12\x0f\n" +
 	"\vREASON_SLOW\x10\x042M\n" +
 	"\x05Watch\x12D\n" +
-	"\x05Watch\x12\x1a.ringfence.v1.WatchRequest\x1a\x1b.ringfence.v1.WatchResponse(\x010\x01b\x06proto3"
+	"\x05Watch\x12\x1a.ringfence.v1.WatchRequest\x1a\x1b.ringfence.v1.WatchResponse(\x010\x01B\rZ\v./ringfenceb\x06proto3"
 
 var (
 	file_ringfence_v1_watch_proto_rawDescOnce sync.Once

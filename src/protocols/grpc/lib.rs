@@ -24,6 +24,7 @@ pub mod errors;
 mod frontend;
 #[cfg(not(madsim))]
 pub mod fuzzing;
+mod hold;
 pub mod kv;
 mod limits;
 pub mod lock;

@@ -48,6 +48,10 @@ impl Frontend {
 
 #[ringfence_async_impl::async_impl]
 impl lock_server::Lock for Frontend {
+    async fn hold(&self, request: Request<v1::LockHoldRequest>) -> Reply<v1::LockHoldResponse> {
+        crate::hold::hold(&self.service, request.into_inner()).await.map(Response::new)
+    }
+
     async fn acquire(&self, request: Request<v1::LockAcquireRequest>) -> Reply<v1::LockAcquireResponse> {
         // Retry policies and proxies resend gRPC calls, so each call must enter the log.
         self.acquire_pipelined(v1::LockAcquireRequest { queued: false, ..request.into_inner() }).await

@@ -159,15 +159,18 @@ async fn renew(service: &Service, message: v1::SessionRenewRequest) -> Renewal {
         return Err(limit_exceeded("sessions of a renewal", IDS_PER_MESSAGE_MAX, session_ids.len()));
     }
     let ids = session_ids.iter().map(|&id| session_id(id)).collect::<Result<Vec<_>, _>>()?;
-    let renewed = service.renew(ids).await.map_err(status)?;
-    let renewals = session_ids
-        .into_iter()
-        .zip(renewed)
-        .map(|(session_id, ttl_ms)| v1::SessionRenewal {
+    let (renewed, claims, header) = service.renew_with_claims(ids).await.map_err(status)?;
+    let renewals = session_ids.into_iter().zip(renewed).zip(claims).map(|((session_id, ttl_ms), claims)| {
+        let tokens = |are_owners| claims.iter().flatten().filter(move |it| it.1 == are_owners).map(|it| it.0).collect();
+        let report = if claims.is_some() { v1::ClaimsReport::Complete } else { v1::ClaimsReport::Omitted };
+        v1::SessionRenewal {
             session_id,
             alive: ttl_ms.is_some(),
             ttl_ms: ttl_ms.unwrap_or(0),
-        })
-        .collect();
-    Ok(v1::SessionRenewResponse { header: header(service, 0), request, renewals })
+            claims: report.into(),
+            held_tokens: tokens(true),
+            waiting_tokens: tokens(false),
+        }
+    });
+    Ok(v1::SessionRenewResponse { header: Some(response_header(header)), request, renewals: renewals.collect() })
 }

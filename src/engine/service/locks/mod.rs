@@ -2,8 +2,10 @@
 //!
 //! | file | job |
 //! |---|---|
+//! | `hold` | holds a lock by one repeated call, and tells renewals of their claims |
 //! | `wait` | follows claims until they are granted, and withdraws them if the wait fails |
 //! | `order` | decides when claims must go to the back of their queues |
+//! | `unnumbered` | lets a retry without a number withdraw the claim of a dead call |
 //! | `successor` | tells an election's leader that a candidate with a higher priority is next |
 //!
 //! **No claim overtakes another.** A claim's token is the revision at which it was made, so an
@@ -13,12 +15,14 @@
 
 #[cfg(test)]
 mod claim_tests;
+mod hold;
 #[cfg(madsim)]
 pub(crate) mod mistakes;
 mod order;
 mod successor;
 #[cfg(test)]
 mod tests;
+mod unnumbered;
 mod wait;
 
 use std::time::Duration;
@@ -32,7 +36,10 @@ use ringfence_core::{
     query::{CallsOf, ClaimByKey, Session},
 };
 
-pub use self::wait::Until;
+pub use self::{
+    hold::{Claims, HoldCall, HoldState},
+    wait::Until,
+};
 pub(crate) use self::{
     successor::successor,
     wait::{Start, wait},
@@ -139,6 +146,7 @@ impl Service {
             let id = rand::random_range(1..=u64::MAX);
             for claim in claims {
                 claim.call = id;
+                unnumbered::number(claim, member.replica.applied());
                 if until == Until::Queued {
                     claim.attempt = ATTEMPT_OPENING;
                 }

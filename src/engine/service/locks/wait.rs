@@ -23,7 +23,7 @@ use tokio::{sync::oneshot, time::timeout};
 
 #[cfg(madsim)]
 use super::mistakes::{is_set, split};
-use super::order;
+use super::{order, unnumbered};
 use crate::{
     access::authorization::{Lasting, Need},
     calls::{service::Service, write_path::Scope},
@@ -67,7 +67,8 @@ pub(crate) enum Start {
 pub(crate) async fn wait(service: &Service, claims: Vec<Claim>, start: Start, until: Until) -> Result<Vec<ClaimView>> {
     let span = service.principal().trace().and_then(|trace| trace.span(Instant::now()));
     let in_front = span.as_ref().map(|_| Vec::new());
-    let mut wait = Wait { service, claims, is_queued: false, has_requeued: false, claiming: None, in_front };
+    let mut wait =
+        Wait { service, claims, is_queued: false, has_requeued: false, joined: None, claiming: None, in_front };
     let ended = match until {
         Until::Queued => wait.queued(start).await,
         Until::Granted(None) => wait.granted(start).await,
@@ -110,7 +111,10 @@ struct Wait<'a> {
     /// claims. A withdrawal skips the permission checks, so a caller whose claims were all refused
     /// must not be able to cause a withdrawal.
     is_queued: bool,
+    /// A later entry may have replaced the claims.
     has_requeued: bool,
+    /// When the call had joined its claims.
+    joined: Option<tokio::time::Instant>,
     /// The proposal, while its outcome isn't known.
     claiming: Option<Claiming>,
     /// The tokens that were ahead in the queue when the wait began. Only a traced wait collects
@@ -131,6 +135,7 @@ impl Wait<'_> {
                 views
             }
         };
+        self.joined = Some(tokio::time::Instant::now());
         if order::are_consecutive(&views) { Ok(views) } else { self.requeue(views).await }
     }
 
@@ -166,11 +171,13 @@ impl Wait<'_> {
         if let Some(tokens) = &mut self.in_front {
             *tokens = views.iter().flat_map(|view| in_front_of(member, view)).take(IN_FRONT_MAX).collect();
         }
+        let mut has_objected = false;
         loop {
             let found = find_place(member, &self.claims, &views, priority);
             rights.iter_mut().try_for_each(Lasting::check)?;
             match found? {
                 Place::Granted(views) => return Ok(views),
+                Place::Waiting if !has_objected && self.object(&views).await? => has_objected = true,
                 Place::Waiting => any_raised(&mut signals).await,
                 Place::OutrankedIn(time) if !time.is_zero() => signals[0].raised_within(time).await,
                 Place::OutrankedIn(_) => {
@@ -178,6 +185,19 @@ impl Wait<'_> {
                     member.replica.wait_revision(newest_token(&views)).await;
                 }
             }
+        }
+    }
+
+    /// Keeps a later [unnumbered] call from dismissing this one. Returns whether there was one.
+    async fn object(&mut self, views: &[ClaimView]) -> Result<bool> {
+        let ([claim], [view]) = (&self.claims[..], views) else { return Ok(false) };
+        let calls = self.service.member().replica.read(&CallsOf(view.key.clone()))?;
+        let Some(requests) = unnumbered::objection(&calls, claim) else { return Ok(false) };
+        self.has_requeued = true;
+        match self.propose(requests).await {
+            Err(error) if error.may_be_done() => Err(Leaving::CutOff.into()),
+            // A refusal doesn't end the wait: the later call may never give up.
+            _ => Ok(true),
         }
     }
 
@@ -247,8 +267,12 @@ impl Wait<'_> {
     fn withdraw(&mut self, done: Option<oneshot::Sender<()>>) {
         let (claims, claiming, is_queued) = (std::mem::take(&mut self.claims), self.claiming.take(), self.is_queued);
         let member = self.service.member();
-        if !claims.is_empty() && (is_queued || claiming.is_some()) && withdrawals::are_safe_at(member.replica.level()) {
-            member.withdrawals.push(Withdrawal { claims, is_queued, claiming, done });
+        let Some(first) = claims.first() else { return };
+        if (is_queued || claiming.is_some()) && withdrawals::are_safe_at(member.replica.level()) {
+            let waited = self.joined.map_or(Duration::ZERO, |joined| joined.elapsed());
+            let delay = unnumbered::delay(&member.replica, first, waited);
+            let done = done.filter(|_| delay.is_zero());
+            member.withdrawals.push(Withdrawal { claims, is_queued, claiming, delay, done });
         }
     }
 }

@@ -42,6 +42,11 @@ impl Interest {
         CURRENT.try_with(Self::clone).unwrap_or_default()
     }
 
+    /// The call's timeout, if it has one.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.timeout.map(|(_, timeout)| timeout)
+    }
+
     /// Ends the interest also when `call` is dropped.
     pub(crate) fn while_alive(self, call: &Arc<()>) -> Self {
         Self { call: Some(Arc::downgrade(call)), ..self }

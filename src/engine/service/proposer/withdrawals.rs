@@ -45,6 +45,8 @@ pub struct Withdrawal {
     pub is_queued: bool,
     /// The task that proposes the claims, if its outcome isn't known yet.
     pub claiming: Option<Claiming>,
+    /// The time between the outcome of `claiming` and the withdrawal.
+    pub delay: Duration,
     /// Notified when the claims are withdrawn.
     pub done: Option<oneshot::Sender<()>>,
 }
@@ -141,12 +143,15 @@ fn requests(claims: &[Claim]) -> Vec<Request> {
 }
 
 async fn withdraw(proposer: Proposer, stopping: Stopping, withdrawal: Withdrawal) {
-    let Withdrawal { claims, mut is_queued, claiming, done } = withdrawal;
+    let Withdrawal { claims, mut is_queued, claiming, delay, done } = withdrawal;
     let mut is_unknown = false;
     if let Some(claiming) = claiming {
         let outcome = claiming.await.unwrap_or(Err(WriteError::Unknown.into()));
         is_queued |= has_claimed(&outcome, claims.len());
         is_unknown = outcome.is_err_and(|error| error.may_be_done());
+    }
+    if !delay.is_zero() {
+        sleep(delay).await;
     }
     if is_queued || is_unknown {
         release(&proposer, &stopping, &claims).await;

@@ -7,7 +7,7 @@ use std::sync::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfence_core::{Change, EventKind, Outcome, Reply, Revision, State, query::Stats};
+use ringfence_core::{Change, ClaimView, EventKind, Outcome, Reply, Revision, State, query::Stats};
 use ringfence_replica::{Observer, Replica};
 
 use super::{
@@ -130,7 +130,8 @@ impl Hub {
         feed
     }
 
-    /// Returns a signal that is raised when the claim with this key is granted or removed.
+    /// Returns a signal that is raised when the claim with this key is granted or removed, or when
+    /// a call joins it while it waits.
     pub fn claim(&self, key: Bytes) -> Signal {
         self.claims.listen(key)
     }
@@ -186,6 +187,11 @@ impl Hub {
             #[cfg(madsim)]
             ringfence_probes::plant!(ExpiryWakesNobody if !outcome.expired.is_empty() => break);
             self.claims.raise(&grant.key);
+        }
+        for reply in &outcome.replies {
+            if let Ok(Reply::Claimed(claim @ ClaimView { owner: false, .. })) = reply {
+                self.claims.raise(&claim.key);
+            }
         }
         for name in &outcome.queues {
             self.queues.raise(name);

@@ -24,7 +24,8 @@ const LASTING: [&str; 8] = [
 ];
 
 /// The paths of the calls that keep sessions alive.
-const RENEWALS: [&str; 2] = ["/ringfence.v1.Session/Renew", "/ringfence.v1.Session/RenewOnce"];
+const RENEWALS: [&str; 3] =
+    ["/ringfence.v1.Session/Renew", "/ringfence.v1.Session/RenewOnce", "/ringfence.v1.Lock/Hold"];
 
 /// Returns which of a connection's limits applies to the call with this path.
 pub fn kind(path: &str) -> Kind {

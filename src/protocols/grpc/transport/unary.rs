@@ -21,6 +21,7 @@ fn methods() -> Unary<Frontend> {
         .with("/ringfence.v1.Kv/Txn", |frontend, request| async move { frontend.txn(request).await })
         .with("/ringfence.v1.Session/Open", |frontend, request| async move { frontend.open(request).await })
         .with("/ringfence.v1.Session/RenewOnce", |frontend, request| async move { frontend.renew_once(request).await })
+        .with("/ringfence.v1.Lock/Hold", |frontend, request| async move { frontend.hold(request).await })
         .with("/ringfence.v1.Lock/Acquire", |frontend, request| async move { frontend.acquire(request).await })
         .with("/ringfence.v1.Lock/TryAcquire", |frontend, request| async move { frontend.try_acquire(request).await })
         .with("/ringfence.v1.Lock/Release", |frontend, request| async move { frontend.release(request).await })

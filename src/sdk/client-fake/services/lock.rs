@@ -38,6 +38,10 @@ impl Lock for Member {
         .await
     }
 
+    async fn hold(&self, _: Request<v1::LockHoldRequest>) -> Reply<v1::LockHoldResponse> {
+        not_implemented()
+    }
+
     async fn acquire_all(&self, _: Request<v1::LockAcquireAllRequest>) -> Reply<v1::LockAcquireAllResponse> {
         not_implemented()
     }

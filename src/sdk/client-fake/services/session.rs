@@ -45,6 +45,7 @@ impl Session for Member {
                     session_id: *id,
                     alive: member.cluster.ttl(*id).is_some(),
                     ttl_ms: member.cluster.ttl(*id).unwrap_or_default(),
+                    ..Default::default()
                 };
                 let answer = member.serve("renew", async || {
                     Ok(v1::SessionRenewResponse {

@@ -1,0 +1,246 @@
+//! Holds a lock by one call that the client repeats, and tells a renewal of its session's claims.
+//!
+//! **A claim is judged by its token, on a state at least as new as the renewal.** A live session
+//! proves nothing: an operator can release its claim, and a late call can open it again without the
+//! claim. And a follower relays a renewal's reply before it has applied the entries up to it.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use ringfence_core::{
+    ATTEMPT_DRAWN, Claim, ClaimView, Command, Mode, OpenSession, Refusal, Reply, Request, SessionId, Span, State,
+    Token,
+    query::{ClaimByKey, Stats},
+};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::{
+    access::authorization::Need,
+    calls::{
+        service::Service,
+        write_path::{Scope, last_reply},
+    },
+    errors::ServiceError,
+    headers::Header,
+    proposer::{Interest, Renewed},
+};
+
+type Result<T> = std::result::Result<T, ServiceError>;
+
+/// A call waits for at most the TTL divided by this number, so that the next calls may fail.
+const WAITS_PER_TTL: u32 = 5;
+/// The longest wait of a call. Envoy's default of 15 seconds is the lowest limit among proxies.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// A renewal waits for news of its claims for at most a tenth of the TTL, and this time.
+const NEWS_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of keys that one renewal searches for claims. That takes some milliseconds.
+const NEWS_KEYS_MAX: usize = 20_000;
+
+/// One call of a holder.
+#[derive(Clone, Debug)]
+pub struct HoldCall {
+    /// The holder's session, which a call without a token opens unless it exists.
+    pub session: OpenSession,
+    /// The lock's name.
+    pub name: Bytes,
+    /// The claim's mode.
+    pub mode: Mode,
+    /// The claim's value. A call with a token may leave it empty.
+    pub value: Bytes,
+    /// The claim's token, once the holder knows it.
+    pub token: Option<Token>,
+    /// Whether the claim owned the lock in the last answer. With `None` the call doesn't wait.
+    pub was_owner: Option<bool>,
+    /// Shortens the wait for a change.
+    pub wait: Option<Duration>,
+}
+
+/// The state of a holder's claim.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HoldState {
+    /// The claim waits in the queue.
+    Waiting,
+    /// The claim owns the lock.
+    Held {
+        /// The length of the lease, counted from when the request was sent.
+        valid_ms: u64,
+    },
+    /// The claim has ended with its session.
+    SessionEnded,
+    /// The session lives, but lacks the claim.
+    Released,
+}
+
+/// The claims of a session, each with its token and whether it owns its lock.
+pub type Claims = Vec<(Token, bool)>;
+
+impl Service {
+    /// Queues or renews a holder's claim, and waits briefly for it to change. Returns the claim's
+    /// token and state. Cancel safe: a dropped call withdraws nothing.
+    ///
+    /// # Errors
+    /// As [`Service::write`]. A call that contradicts its hold is refused as invalid.
+    pub fn hold(&self, call: HoldCall) -> BoxFuture<'_, Result<(Token, HoldState)>> {
+        Box::pin(async move {
+            let arrived = Instant::now();
+            match call.token {
+                Some(token) => Ok((token, self.keep_claim(&call, token, arrived).await?)),
+                None => self.queue_holder(&call, arrived).await,
+            }
+        })
+    }
+
+    /// Renews sessions like [`Service::renew`], and lists each one's claims in the state of the
+    /// returned header. A list is `None` if it would have delayed the answer too long.
+    ///
+    /// # Errors
+    /// As [`Service::renew`].
+    pub async fn renew_with_claims(&self, ids: Vec<SessionId>) -> Result<(Renewed, Vec<Option<Claims>>, Header)> {
+        let term = self.term_as_leader();
+        let renewed = self.renew(ids.clone()).await?;
+        let patience = renewed.iter().flatten().min().map(|ttl_ms| Duration::from_millis(ttl_ms / 10));
+        let is_fresh = match patience {
+            Some(time) => timeout(time.min(NEWS_WAIT_MAX), self.apply_renewal(term)).await == Ok(Ok(())),
+            None => true,
+        };
+        let ((_, state), mut keys_left) = (self.member().replica.state(), NEWS_KEYS_MAX);
+        let list = |(id, ttl_ms): (&SessionId, &Option<u64>)| {
+            if ttl_ms.is_none() {
+                return Some(Claims::new());
+            }
+            let keys = state.session_ref(*id).map_or(0, |session| session.key_count());
+            keys_left = keys_left.checked_sub(keys).filter(|_| is_fresh)?;
+            Some(claims_of(&state, *id).map(|claim| (claim.token, claim.owner)).collect())
+        };
+        let claims = ids.iter().zip(&renewed).map(list).collect();
+        Ok((renewed, claims, self.header_at(state.read(&Stats)?.revision)))
+    }
+
+    /// Opens the session and queues the claim, unless they exist.
+    async fn queue_holder(&self, call: &HoldCall, arrived: Instant) -> Result<(Token, HoldState)> {
+        let (member, id) = (self.member(), call.session.id);
+        // The claim has no call id, so no other call can withdraw it.
+        let (mode, value, attempt) = (call.mode, call.value.clone(), ATTEMPT_DRAWN);
+        let claim = Command::Claim(Claim { mode, value, attempt, ..Claim::new(call.name.clone(), id) });
+        let mut requests = vec![self.accept(Command::OpenSession(call.session.clone()).into()).await?];
+        requests.push(Request::from(claim));
+        member.check(&requests[1]).await?;
+
+        // The state would give the session a second claim, so refuse that here.
+        member.catch_up().await?;
+        self.check_locally(&requests[1].command)?;
+        let is_open = call.check_session(&member.replica.state().1)?;
+        let replies = self.execute(&mut requests[usize::from(is_open)..], Scope::All, &mut 0).await?;
+        let view = match last_reply(replies) {
+            Ok(Reply::Claimed(view)) => view,
+            Ok(_) => return Err(ServiceError::UnexpectedReply),
+            Err(ServiceError::Refused(Refusal::SessionUnknown(_) | Refusal::SessionExpired(_))) => {
+                return Ok((0, HoldState::SessionEnded));
+            }
+            Err(error) => return Err(error),
+        };
+        if is_open {
+            return Ok((view.token, self.keep_claim(call, view.token, arrived).await?));
+        }
+        call.check_claim(&view)?;
+        Ok((view.token, call.report(&view, call.session.ttl_ms)))
+    }
+
+    /// Renews the session, and waits until the claim's state is news to the holder.
+    async fn keep_claim(&self, call: &HoldCall, token: Token, arrived: Instant) -> Result<HoldState> {
+        let (member, id, need) = (self.member(), call.session.id, Need::Lock(Span::Key(call.name.clone())));
+        // Check only the caller's roles. As with any renewal, an expired login loses no lock.
+        if member.replica.rules().enforced && !self.principal().has(&member.replica, &need) {
+            member.catch_up().await?;
+            self.check_locally(&need)?;
+        }
+        let term = self.term_as_leader();
+        let [Some(ttl_ms)] = self.renew(vec![id]).await?[..] else { return Ok(HoldState::SessionEnded) };
+        self.apply_renewal(term).await?;
+
+        let limits = [call.wait, Interest::current().timeout().map(|timeout| timeout / 2), Some(WAIT_MAX)];
+        let wait = limits.into_iter().flatten().fold(Duration::from_millis(ttl_ms) / WAITS_PER_TTL, Duration::min);
+        let (mut signal, mut is_over) = (None, false);
+        loop {
+            let (_, state) = member.replica.state();
+            let Some(view) = claims_of(&state, id).find(|claim| claim.token == token) else {
+                return Ok(state.session_ref(id).map_or(HoldState::SessionEnded, |_| HoldState::Released));
+            };
+            // A waiting call must not keep an old state in memory.
+            drop(state);
+            call.check_claim(&view)?;
+            if is_over || call.was_owner != Some(view.owner) {
+                return Ok(call.report(&view, ttl_ms));
+            }
+            let Some(signal) = &mut signal else {
+                // Read again after listening, so that no change is missed.
+                signal = Some(member.hub.claim(view.key));
+                continue;
+            };
+            is_over = tokio::select! {
+                biased;
+                () = sleep_until(arrived + wait) => true,
+                () = member.stopping.wait() => true,
+                () = signal.raised() => false,
+            };
+        }
+    }
+
+    fn term_as_leader(&self) -> Option<u64> {
+        let leadership = self.member().proposer.consensus().get()?.leadership();
+        leadership.is_me.then_some(leadership.term)
+    }
+
+    /// Waits until this member has applied the renewal that was just answered. A member that has
+    /// led since before the renewal, in `term`, took the answer from its own state.
+    async fn apply_renewal(&self, term: Option<u64>) -> Result<()> {
+        if term.is_some() && term == self.term_as_leader() { Ok(()) } else { self.member().catch_up().await }
+    }
+}
+
+impl HoldCall {
+    /// Checks that the session is no other holder's, and returns whether it exists.
+    fn check_session(&self, state: &State) -> Result<bool> {
+        let Some(session) = state.session_ref(self.session.id) else { return Ok(false) };
+        if !self.session.owner.is_empty() && self.session.owner != session.owner {
+            return Err(changed("owner"));
+        }
+        claims_of(state, session.id).try_for_each(|claim| self.check_claim(&claim)).map(|()| true)
+    }
+
+    fn check_claim(&self, claim: &ClaimView) -> Result<()> {
+        let is_proclaimed = claim.mod_revision != claim.token;
+        let is_left_out = self.value.is_empty() && self.token.is_some();
+        match (self.mode, claim.mode) {
+            _ if self.name != claim.name => Err(changed("name")),
+            (Mode::Semaphore(asked), Mode::Semaphore(kept)) if asked != kept => Err(changed("permits")),
+            (asked, kept) if asked != kept => Err(changed("mode")),
+            _ if self.value != claim.value && !is_proclaimed && !is_left_out => Err(changed("value")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the state of a claim that exists, and measures its wait if the grant is news.
+    fn report(&self, claim: &ClaimView, ttl_ms: u64) -> HoldState {
+        if !claim.owner {
+            return HoldState::Waiting;
+        }
+        if self.token.is_none() || self.was_owner == Some(false) {
+            let waited_ms = claim.granted_wall_ms.saturating_sub(claim.claimed_wall_ms);
+            ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms));
+        }
+        // The leader's clock may run faster than the holder's.
+        HoldState::Held { valid_ms: ttl_ms - ttl_ms / 100 }
+    }
+}
+
+fn changed(field: &str) -> ServiceError {
+    let why = format!("{field} differs from the first call with this holder_id; draw a new holder_id for each hold");
+    Refusal::InvalidArgument(why).into()
+}
+
+fn claims_of(state: &State, session: SessionId) -> impl Iterator<Item = ClaimView> {
+    let keys = state.session_ref(session).into_iter().flat_map(|session| session.keys());
+    keys.filter_map(|key| state.read(&ClaimByKey { key: key.clone() }).ok()?)
+}
