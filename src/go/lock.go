@@ -67,6 +67,7 @@ func newLock(caller context.Context, granted *claim) *Lock {
 	l, client, lease := &Lock{claim: granted}, granted.client, granted.session
 	l.writable, l.end = context.WithCancelCause(context.WithoutCancel(caller))
 	l.ctx, l.stop = context.WithCancelCause(l.writable)
+	lease.token.Store(l.Token())
 	l.watched = bookmark{history: granted.history, next: l.Token() + 1}
 	l.monitor = client.monitorFor(l)
 	context.AfterFunc(lease.ctx, func() {

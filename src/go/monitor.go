@@ -29,6 +29,8 @@ type bookmark struct {
 	next uint64
 	// The current watch began with a snapshot.
 	hasSnapshot bool
+	// The log says already that the client may not validate the lock.
+	isRefused bool
 }
 
 func (b *bookmark) advance(in *history, next uint64) {
@@ -37,7 +39,8 @@ func (b *bookmark) advance(in *history, next uint64) {
 	}
 }
 
-// A monitor notices forced releases. It watches the keys of many locks on one stream.
+// A monitor notices forced releases sooner than the renewals do. It watches the keys of many locks
+// on one stream.
 type monitor struct {
 	client *Client
 	wake   signal
@@ -253,6 +256,10 @@ func (w *claimWatches) validate(ctx context.Context, lock *Lock) error {
 	}
 	// A right that one lock has lost must not keep the others from being checked.
 	if errors.Is(refusal(err), ErrForbidden) {
+		if !lock.watched.isRefused {
+			lock.claim.client.log.Warn("ringfence: the client may not check a lock for a forced release", "lock", lock.Name(), "error", err)
+		}
+		lock.watched.isRefused = true
 		return nil
 	}
 	return err

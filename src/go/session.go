@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "ringfence/ringfencepb"
@@ -28,6 +29,8 @@ type session struct {
 	ttl    time.Duration
 	ctx    context.Context
 	end    context.CancelCauseFunc
+	// The token of the lock that the session holds, or 0.
+	token atomic.Uint64
 
 	mu       sync.Mutex
 	deadline time.Time
@@ -143,7 +146,7 @@ func (s *session) close() <-chan closing {
 	s.end(errSessionClosed)
 	s.expiry.Stop()
 	s.client.renewer.remove(s)
-	return s.client.closeSession(s.id)
+	return s.client.closeSession(s.id, s.ttl)
 }
 
 type closing struct {
@@ -152,20 +155,29 @@ type closing struct {
 	err      error
 }
 
-// closeSession closes a session in the background, through any outage.
-func (c *Client) closeSession(id uint64) <-chan closing {
+// closeSession closes a session in the background, through any outage. If the login is stale, it
+// reports that, and tries again with each new token while the session may last.
+func (c *Client) closeSession(id uint64, ttl time.Duration) <-chan closing {
 	result := make(chan closing, 1)
 	c.closes.Go(func() {
 		var reply pb.SessionCloseResponse
-		attempts := 0
-		err := c.retryBriefly(c.running, func(ctx context.Context, via *route) error {
+		var attempts int
+		attempt := func(ctx context.Context, via *route) error {
 			attempts++
 			return via.invoke(ctx, pb.Session_Close_FullMethodName, &pb.SessionCloseRequest{SessionId: id}, &reply)
-		})
+		}
+		used, _ := c.token.read(time.Second)
+		err := c.retryBriefly(c.running, attempt)
 		if isSessionGone(err) {
 			err = nil
 		}
 		result <- closing{err == nil && attempts == 1 && reply.Deleted == 0, err}
+		for end := time.Now().Add(ttl); errors.Is(err, ErrForbidden) && time.Now().Before(end) && c.open.Err() == nil; {
+			sleep(c.open, refusalPause)
+			if token, _ := c.token.read(time.Second); token != used {
+				used, err = token, c.retryBriefly(c.running, attempt)
+			}
+		}
 	})
 	return result
 }
@@ -247,7 +259,10 @@ func (r *renewer) collect() (due []*session, isOverdue bool, next time.Time) {
 func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 	var request pb.SessionRenewRequest
 	var longest time.Duration
-	for _, s := range batch {
+	// The answer may be older than a grant that arrives later.
+	tokens := make([]uint64, len(batch))
+	for i, s := range batch {
+		tokens[i] = s.token.Load()
 		request.SessionIds, longest = append(request.SessionIds, s.id), max(longest, s.ttl)
 	}
 	ctx, cancel := context.WithTimeout(c.running, longest)
@@ -271,8 +286,10 @@ func (r *renewer) renew(c *Client, batch []*session, bypasses bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, s := range batch {
-		if !reply.Renewals[i].Alive {
+		if renewal := reply.Renewals[i]; !renewal.Alive {
 			s.end(errSessionEnded)
+		} else if tokens[i] != 0 && renewal.Claims == pb.ClaimsReport_CLAIMS_REPORT_COMPLETE && !slices.Contains(renewal.HeldTokens, tokens[i]) {
+			s.end(errRevoked)
 		} else if plan := r.sessions[s]; plan != nil {
 			s.extend(sent)
 			*plan = schedule{due: sent.Add(s.ttl / 3)}

@@ -129,6 +129,8 @@ def go_manual(stage: Stage) -> None:
     install = re.findall(r"^\$ (.*)", page.split("## Installing")[1], re.MULTILINE)
     script = ["go mod init app", *install, "go build -o bin/ ./...", "go test ./..."]
     output("sh", "-ec", "\n".join(script), cwd=project, env=variables)
+    workspace = f"go work init . '{origin}/src/go'; go mod verify"
+    output("sh", "-ec", workspace, cwd=project, env=variables)
     same("the examples that gofmt would change", output("gofmt", "-l", project), "")
     run_examples(stage, lambda name: [str(project / "bin" / name)])
 

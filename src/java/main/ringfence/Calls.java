@@ -40,7 +40,7 @@ final class Calls {
   /** Ends when the client begins to close. */
   final Ending open = new Ending();
 
-  private final TokenFile token;
+  final TokenFile token;
   private final ExecutorService tasks = Executors.newCachedThreadPool(job -> daemon("task", job));
 
   /** Repeats calls and resumes streams. It never blocks, and runs none of the program's code. */

@@ -61,8 +61,8 @@ record Failure(Status.Code code, String reason, String message) {
 
   /** Says why gRPC couldn't make a channel. */
   static String diagnoseChannel(RuntimeException error) {
-    String text = String.valueOf(error.getMessage());
-    return text.matches("(?s).*(NameResolver|policy).*")
+    String text = error.toString();
+    return text.matches("(?s).*(Provider|policy).*")
         ? text + " (if you merged jars into one, also merge their files in META-INF/services)"
         : text;
   }

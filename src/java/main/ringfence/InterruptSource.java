@@ -24,7 +24,7 @@ final class InterruptSource extends AbstractSelector {
   }
 
   /** Only the thread itself may call this and {@link #stopListening}. */
-  void listen() {
+  synchronized void listen() {
     sender = Thread.currentThread();
     begin();
     sender = null;

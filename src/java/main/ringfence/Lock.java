@@ -14,7 +14,6 @@ import ringfence.v1.Common.Claim;
 public final class Lock implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Lock.class);
   private static final String RELEASED = "the program has released it";
-  private static final String REVOKED = "it was released by force, or the cluster no longer has it";
 
   /** Whether the client knows when the work ends, as it does with a {@link Work}. */
   enum Use {
@@ -41,6 +40,7 @@ public final class Lock implements AutoCloseable {
     this.claim = claim;
     watched = new Monitor.Bookmark(history, claim.getToken() + 1);
     this.use = use;
+    session.token = claim.getToken();
     session.ending.add(() -> ending.end(session.ending.cause()));
     client.monitor(this);
     client.calls.open.add(onClientClose);
@@ -137,7 +137,7 @@ public final class Lock implements AutoCloseable {
 
   /** Notes that the cluster no longer has the claim. */
   void revoke() {
-    session.ending.end(REVOKED);
+    session.ending.end(Session.REVOKED);
   }
 
   /** Tells the work to stop, but keeps the claim and its fenced writes until {@link #release}. */
@@ -165,7 +165,7 @@ public final class Lock implements AutoCloseable {
     if (isLost()) {
       return loss();
     }
-    return wasEmpty.getNow(false) ? new LockLostException(name(), REVOKED) : null;
+    return wasEmpty.getNow(false) ? new LockLostException(name(), Session.REVOKED) : null;
   }
 
   /** Ends the lock's use of the client. */

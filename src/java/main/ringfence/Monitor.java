@@ -18,7 +18,7 @@ import ringfence.v1.WatchOuterClass.WatchProgressRequest;
 import ringfence.v1.WatchOuterClass.WatchRequest;
 import ringfence.v1.WatchOuterClass.WatchResponse;
 
-/** Notices forced releases. It watches the keys of many locks on one stream. */
+/** Notices forced releases sooner than the renewals do. It watches many locks on one stream. */
 final class Monitor {
   private static final Logger LOG = LoggerFactory.getLogger(Monitor.class);
 
@@ -43,6 +43,9 @@ final class Monitor {
 
     /** The current watch began with a snapshot. */
     private boolean hasSnapshot;
+
+    /** The log says already that the client may not validate the lock. */
+    private boolean isRefused;
 
     Bookmark(Route.History history, long next) {
       this.history = history;
@@ -225,6 +228,10 @@ final class Monitor {
       if (!Failure.of(error).isForbidden()) {
         throw error;
       }
+      if (!lock.watched.isRefused) {
+        LOG.warn("the client may not check {} for a forced release: {}", lock, error.getMessage());
+      }
+      lock.watched.isRefused = true;
     }
   }
 }

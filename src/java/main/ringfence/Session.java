@@ -18,6 +18,7 @@ import ringfence.v1.KvOuterClass.TxnResponse;
 final class Session {
   static final String LEASE_OVER = "its lease ran out before the cluster renewed it";
   static final String HELD_TOO_LONG = "it has reached its longest hold";
+  static final String REVOKED = "it was released by force, or the cluster no longer has it";
   static final String ENDED = "the cluster has ended its session";
 
   /** The cluster remembers the answers to this many writes of a session. */
@@ -44,6 +45,9 @@ final class Session {
 
   /** When the last renewal was due, by {@link System#nanoTime}. */
   volatile long asked;
+
+  /** The token of the lock that the session holds, or 0. */
+  volatile long token;
 
   volatile boolean isAbandoned;
   private volatile Moment granted;

@@ -13,9 +13,11 @@ import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.ReentrantLock;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
+import ringfence.v1.SessionOuterClass.ClaimsReport;
 import ringfence.v1.SessionOuterClass.SessionCloseRequest;
 import ringfence.v1.SessionOuterClass.SessionOpenRequest;
 import ringfence.v1.SessionOuterClass.SessionRenewRequest;
+import ringfence.v1.SessionOuterClass.SessionRenewal;
 
 /** Renews a client's sessions in batches, every third of their TTL, and closes them. */
 final class Sessions {
@@ -119,6 +121,8 @@ final class Sessions {
     Limit limit =
         Limit.of(
             Duration.ofNanos(batch.stream().mapToLong(one -> one.ttlNanos).max().orElseThrow()));
+    // The answer may be older than a grant that arrives later.
+    long[] tokens = batch.stream().mapToLong(one -> one.token).toArray();
     var sent = new AtomicReference<Session.Moment>();
     var renewal =
         calls.retryAsync(
@@ -135,10 +139,15 @@ final class Sessions {
             LOG.warn("the cluster refused a renewal: {}", Failure.of(error).message());
           }
           for (int i = 0; error == null && i < batch.size(); i++) {
-            if (answer.getRenewals(i).getAlive()) {
-              batch.get(i).extend(sent.get());
-            } else {
+            SessionRenewal news = answer.getRenewals(i);
+            if (!news.getAlive()) {
               batch.get(i).ending.end(Session.ENDED);
+            } else if (tokens[i] != 0
+                && news.getClaims() == ClaimsReport.CLAIMS_REPORT_COMPLETE
+                && !news.getHeldTokensList().contains(tokens[i])) {
+              batch.get(i).ending.end(Session.REVOKED);
+            } else {
+              batch.get(i).extend(sent.get());
             }
           }
         });
@@ -171,14 +180,23 @@ final class Sessions {
   }
 
   CompletableFuture<Boolean> close(Session session) {
-    var closed = close(session.id);
+    var closed = close(session.id, Limit.of(Duration.ofNanos(session.ttlNanos), calls.open));
     session.ending.end("its session was closed");
     alive.remove(session);
     return closed;
   }
 
-  /** Closes a session through any outage. The result is true if it surely had no claim left. */
+  /** Closes a session that may never have opened. */
   CompletableFuture<Boolean> close(long id) {
+    return close(id, Limit.of(Duration.ZERO));
+  }
+
+  /**
+   * Closes a session through any outage. If the login is stale, it tries again with each new token
+   * while the session may last. The result is true if the session surely had no claim left.
+   */
+  private CompletableFuture<Boolean> close(long id, Limit life) {
+    String token = calls.token.current();
     var request = SessionCloseRequest.newBuilder().setSessionId(id).build();
     var attempts = new AtomicInteger();
     var call =
@@ -192,11 +210,22 @@ final class Sessions {
         call.handle(
             (answer, error) -> {
               if (error != null && !Failure.SESSION_GONE.contains(Failure.of(error).reason())) {
-                LOG.warn("a session may stay until its TTL: {}", Failure.of(error).message());
+                if (!Failure.of(error).isForbidden() || !life.isPastDeadline()) {
+                  LOG.warn("a session may stay until its TTL: {}", Failure.of(error).message());
+                  closeWithNewToken(id, life, token);
+                }
                 return false;
               }
               return attempts.get() == 1 && (error != null || answer.getDeleted() == 0);
             }));
+  }
+
+  private void closeWithNewToken(long id, Limit life, String refused) {
+    if (!calls.token.current().equals(refused)) {
+      close(id, life);
+    } else if (!life.isOver()) {
+      calls.after(Claimant.REFUSAL_PAUSE.toNanos(), () -> closeWithNewToken(id, life, refused));
+    }
   }
 
   /** Makes {@link #drain} wait for the cleanup. */

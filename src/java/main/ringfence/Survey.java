@@ -112,7 +112,7 @@ final class Survey {
       if (!ip.equals(host.name)) {
         problems.remove(host.address);
       }
-    } catch (IllegalArgumentException | IllegalStateException error) {
+    } catch (RuntimeException error) {
       problems.put(host.address, Failure.diagnoseChannel(error));
     }
   }
