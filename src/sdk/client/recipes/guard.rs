@@ -55,7 +55,7 @@ impl LockGuard {
             session.lease().limit_renewals(limit);
         }
         let has_limit = max_hold.is_some();
-        let bookmarks = claims.iter().map(|_| Bookmark::default()).collect();
+        let bookmarks = claims.iter().map(|_| Bookmark::new()).collect();
         Self { session, own, claims, bookmarks, repeated, has_limit, revoked: AtomicBool::new(false), released: false }
     }
 
@@ -88,15 +88,18 @@ impl LockGuard {
 
     /// Whether the lock is certainly still held, provided that clock drift is within the allowance.
     /// The lock is held if the session is valid, `max_hold` hasn't passed, and the client hasn't
-    /// noticed a forced release. A forced release is noticed only while a task awaits
-    /// [`LockGuard::lost`]. Sends no request.
+    /// noticed a forced release. The client notices that at once while a task awaits
+    /// [`LockGuard::lost`], and otherwise at the next renewal, if the members have version 0.4.0.
+    /// Sends no request.
     pub fn is_valid(&self) -> bool {
         !self.remaining().is_zero()
     }
 
     /// How much longer the lock is certainly held, even if no further renewal succeeds.
     pub fn remaining(&self) -> Duration {
-        match self.revoked.load(Ordering::Relaxed) {
+        let mut claims = self.claims.iter().zip(&self.bookmarks);
+        let is_gone = claims.any(|(claim, bookmark)| bookmark.is_gone(&self.session, claim));
+        match is_gone || self.revoked.load(Ordering::Relaxed) {
             true => Duration::ZERO,
             false => self.session.remaining().min(self.session.lease().until_limit().unwrap_or(Duration::MAX)),
         }
@@ -110,7 +113,7 @@ impl LockGuard {
             return Loss::Revoked;
         }
         let claims = self.claims.iter().zip(&self.bookmarks);
-        let watches = claims.map(|(claim, bookmark)| Box::pin(revoked(self.session.client(), claim, bookmark)));
+        let watches = claims.map(|(claim, bookmark)| Box::pin(revoked(&self.session, claim, bookmark)));
         let any_revoked = select_all(watches);
         tokio::select! {
             biased;
@@ -118,6 +121,20 @@ impl LockGuard {
             _ = any_revoked => {
                 self.revoked.store(true, Ordering::Relaxed);
                 Loss::Revoked
+            }
+        }
+    }
+
+    /// Waits until a pending [`LockGuard::lost`] can't notice a forced release, and returns the
+    /// cause. That happens with a stale token at members before version 0.4.0. The client logs a
+    /// warning too. Cancel safe.
+    pub async fn unchecked(&self) -> Error {
+        let mut seen = 0;
+        loop {
+            let refusal;
+            (seen, refusal) = self.bookmarks[0].refusal.later(seen).await;
+            if let Some(refusal) = refusal {
+                return refusal;
             }
         }
     }

@@ -373,11 +373,11 @@ async fn campaign_once(shared: &Shared) -> Result<()> {
     let claim = claim_in(granted.claim, "campaign")?;
     let leading = Candidacy::Leading { session: session.clone(), claim: claim.clone() };
     shared.advance(leading);
-    let bookmark = Bookmark::default();
+    let bookmark = Bookmark::new();
     tokio::select! {
         biased;
         _ = session.lost() => {}
-        () = revoked(client, &claim, &bookmark) => {}
+        () = revoked(&session, &claim, &bookmark) => {}
     }
     Ok(())
 }

@@ -12,9 +12,9 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
-use crate::call::{Moment, SessionId};
+use crate::call::{Moment, SessionId, Token};
 
 const DRIFT_ALLOWANCE_MIN: Duration = Duration::from_millis(5);
 /// The longest time that `limit_renewals` honours. A longer time could overflow the clocks.
@@ -60,6 +60,9 @@ pub(crate) struct Lease {
     pub(crate) ttl: Duration,
     state: Mutex<State>,
     ended: Notify,
+    /// The tokens of the session's claims, sorted, and when the renewal that listed them was sent.
+    claims: Mutex<Option<(Vec<Token>, Instant)>>,
+    claims_listed: Notify,
 }
 
 #[derive(Debug)]
@@ -75,7 +78,45 @@ impl Lease {
     /// Creates the lease of a session whose opening request was sent at `sent`.
     pub(crate) fn new(id: SessionId, ttl: Duration, sent: Moment) -> Self {
         let state = State { until: lease_end(sent, ttl), over: None, limit: None };
-        Self { id, ttl, state: Mutex::new(state), ended: Notify::new() }
+        Self {
+            id,
+            ttl,
+            state: Mutex::new(state),
+            ended: Notify::new(),
+            claims: Mutex::default(),
+            claims_listed: Notify::new(),
+        }
+    }
+
+    /// Records all claims that the answer to a renewal has listed, which was sent at `sent`.
+    pub(crate) fn list_claims(&self, mut tokens: Vec<Token>, sent: Instant) {
+        tokens.sort_unstable();
+        let mut claims = self.claims.lock();
+        if claims.as_ref().is_none_or(|(_, last)| *last <= sent) {
+            *claims = Some((tokens, sent));
+        }
+        drop(claims);
+        self.claims_listed.notify_waiters();
+    }
+
+    /// Whether the session has this claim, or `None` unless a renewal from after `since` has said.
+    pub(crate) fn has_claim(&self, token: Token, since: Instant) -> Option<bool> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(ForcedReleaseUnseen => return None);
+        let claims = self.claims.lock();
+        let (tokens, _) = claims.as_ref().filter(|(_, sent)| *sent > since)?;
+        Some(tokens.binary_search(&token).is_ok())
+    }
+
+    /// Waits until a renewal lacks a claim that existed at `since`. Cancel safe.
+    pub(crate) async fn lacks_claim(&self, token: Token, since: Instant) {
+        loop {
+            let listed = self.claims_listed.notified();
+            if self.has_claim(token, since) == Some(false) {
+                return;
+            }
+            listed.await;
+        }
     }
 
     /// Makes the renewals stop once `time` has passed from now.
@@ -282,12 +323,20 @@ mod tests {
     }
 
     #[test]
+    fn only_the_newest_renewal_from_after_the_grant_judges_a_claim() {
+        let (lease, granted, step) = (lease(), Instant::now(), Duration::from_secs(1));
+        lease.list_claims(Vec::new(), granted);
+        assert_eq!(lease.has_claim(7, granted), None);
+        lease.list_claims(vec![9, 7, 3], granted + step);
+        lease.list_claims(Vec::new(), granted);
+        assert_eq!((lease.has_claim(7, granted), lease.has_claim(8, granted)), (Some(true), Some(false)));
+    }
+
+    #[test]
     fn time_spent_suspended_counts_against_the_lease() {
         let sent = Moment { instant: Instant::now(), since_boot: Duration::from_secs(100) };
         let woken = Moment { since_boot: Duration::from_secs(200), ..sent };
         let lease = Lease::new(1, TTL, sent);
         assert_eq!(lease.remaining_at(woken), Duration::ZERO);
     }
-
-    use tokio::time::Instant;
 }

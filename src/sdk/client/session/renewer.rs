@@ -363,6 +363,10 @@ impl Renewer {
                 continue;
             };
             if renewal.alive {
+                if renewal.claims() == v1::ClaimsReport::Complete {
+                    let tokens = [&renewal.held_tokens[..], &renewal.waiting_tokens[..]].concat();
+                    entry.lease.list_claims(tokens, asked.instant);
+                }
                 entry.lease.renewed(sent);
                 #[cfg(madsim)]
                 crate::call::report_renewal(renewal.session_id, entry.lease.ttl, asked);

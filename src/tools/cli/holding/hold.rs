@@ -98,10 +98,16 @@ impl Held {
 
     /// Waits until the claim is lost, or should be handed over. Cancel safe.
     pub async fn ended(&self, output: Output) -> End {
+        let warning = async {
+            let error = self.guard.unchecked().await;
+            output.warn(&format!("{} can't be checked, so a forced release would go unnoticed: {error}", self.words));
+            pending().await
+        };
         tokio::select! {
             biased;
             loss = self.guard.lost() => End::Lost(loss),
             successor = self.successor(output) => End::Outranked(Box::new(successor)),
+            never = warning => never,
         }
     }
 
