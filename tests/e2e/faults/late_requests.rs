@@ -6,7 +6,7 @@ use ringfence_cluster::Cluster;
 use ringfence_etcd::proto::v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient};
 use ringfence_harness::{
     TestCluster, http,
-    raw::{acquire, bytes, campaign, put, release},
+    raw::{Raw, acquire, bytes, campaign, put, release},
     wait::{until, within},
 };
 use ringfence_proto::v1::{
@@ -128,4 +128,33 @@ async fn an_operators_unanswered_change_ends_with_its_member() {
     until("the later change", async || cluster.raw(1).lock.set_permits(set(3)).await).await;
     within("the first call's end", unanswered).await.unwrap_err();
     assert_eq!(cluster.raw(1).queue("s").await.unwrap().permits, 3);
+}
+
+#[tokio::test]
+async fn a_retry_that_gives_up_ends_the_claim_of_a_call_whose_member_has_gone() {
+    let cluster = TestCluster::start(1).await;
+    let owner = cluster.raw(1).open(HOUR_MS).await.unwrap();
+    let lease = cluster.raw(1).open(HOUR_MS).await.unwrap().cast_signed();
+    cluster.raw(1).try_lock("l", owner).await.unwrap();
+    for is_killed in [false, true] {
+        let lock =
+            |raw: Raw| async move { LockClient::new(raw.channel).lock(LockRequest { name: bytes("l"), lease }).await };
+        let first = tokio::spawn(lock(cluster.raw(1)));
+        cluster.raw(1).until_waiting("l", 1).await;
+        if is_killed {
+            cluster.node(1).kill().await.unwrap()
+        } else {
+            cluster.node(1).stop().await.unwrap()
+        }
+        within("the first call's end", first).await.unwrap().unwrap_err();
+        cluster.revive(1).await;
+        assert_eq!(until("a read", async || cluster.raw(1).queue("l").await).await.waiting, 1);
+        // On a busy machine, a retry may give up before it has arrived.
+        until("the claim's end", async || {
+            timeout(PATIENCE, lock(cluster.raw(1))).await.unwrap_err();
+            sleep(4 * PATIENCE).await;
+            cluster.raw(1).queue("l").await.unwrap().waiters.pop().map_or(Ok(()), Err)
+        })
+        .await;
+    }
 }

@@ -2,6 +2,8 @@
 
 mod client;
 mod elections;
+mod gzip;
+mod holds;
 mod keys;
 mod lock_entries;
 pub mod lock_sets;

@@ -379,3 +379,22 @@ async fn many_calls_that_time_out_together_do_not_break_a_watch() {
     node.put("w/a", "1").await.unwrap();
     assert_eq!(stream.events(1, 1).await, [change(2, "w/a", "1")]);
 }
+
+#[tokio::test]
+async fn a_watch_that_ends_inside_its_snapshot_names_no_revision_to_resume_from() {
+    let (cluster, mut node) = TestCluster::single().await;
+    // More than fits into the connection's windows while the client doesn't read.
+    for number in 0..24 {
+        node.put(&format!("w/{number}"), &"x".repeat(1 << 20)).await.unwrap();
+    }
+    let mut stream = Stream::with(&mut cluster.raw(1), WatchCreate { snapshot: true, ..watch(1, "w/", 0) }).await;
+    stream.send(Request::Cancel(WatchCancel { watch_id: 1 })).await;
+    node.put("other", "").await.unwrap();
+    loop {
+        match stream.next().await.1 {
+            Response::Snapshot(part) => assert!(!part.complete),
+            Response::Canceled(canceled) => break assert_eq!(canceled.next_revision, 0),
+            other => panic!("{other:?}"),
+        }
+    }
+}
