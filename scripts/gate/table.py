@@ -150,7 +150,7 @@ STEPS = [
          "docs/fenced-databases.md", turn=3),
     real("clients", "compat", "scripts/languages clients",
          f"{SUITES} {PACKAGES} {CLIENT} {SERVER} src/go/ src/java/ tests/compat/clients/ "
-         "docs/go.md docs/java.md scripts/languages"),
+         "docs/go.md docs/java.md docs/proxies.md scripts/languages"),
     real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc",
          "src/sdk/ src/tools/gateway/ src/common/async-impl/ cluster/*.rs tests/harness/lib.rs "
          "README.md docs/patterns/", needs="", turn=4),

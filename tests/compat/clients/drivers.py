@@ -121,7 +121,7 @@ class Driver:
 
     def wait_behind_operator(self, job: str) -> None:
         self.members.take(self.name(job))
-        self.send("lock", job)
+        self.send("lead" if job == "lead" else "lock", job)
         self.tokens[job] = until(f"`{job}` waits", lambda: self.awaited_token(job))
 
     def awaited_token(self, job: str) -> int | None:
@@ -177,7 +177,7 @@ class Stage:
         return Members(self.directory, count, self.cleanups)
 
     def connect(self, members: Members, **variables: str) -> None:
-        variables["RINGFENCE_ENDPOINTS"] = ",".join(members.proxy.addresses)
+        variables.setdefault("RINGFENCE_ENDPOINTS", ",".join(members.proxy.addresses))
         variables["GORACE"] = "halt_on_error=1"
         with STARTING:
             for client, command in self.commands.items():

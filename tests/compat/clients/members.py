@@ -48,6 +48,7 @@ class Members:
         self.peers = [f"127.0.0.1:{reserve_port(cleanups)}" for _ in self.all]
         self.endpoints = ",".join(f"127.0.0.1:{port}" for port in self.ports)
         self.proxy, self.peer_addresses = Proxy(self.ports), self.peers
+        self.advertised: list[str] | None = None
         self.program = os.environ["RINGFENCED"]
         # On a busy machine, slow syncs and short timeouts would cause elections without end.
         self.flags = [
@@ -75,8 +76,9 @@ class Members:
         return self.disks / f"data{member}"
 
     def start(self, *members: int) -> None:
+        addresses = self.advertised or self.proxy.addresses
         founders = ",".join(
-            f"{one + 1}={self.proxy.addresses[one]}/{self.peer_addresses[one]}" for one in self.all
+            f"{one + 1}={addresses[one]}/{self.peer_addresses[one]}" for one in self.all
         )
         for member in members or self.all:
             flags = (

@@ -67,6 +67,11 @@ class Proxy:
         on_loop(self.late.clear)
         self.muting = text.encode()
 
+    def freeze(self) -> None:
+        """Keeps back the answers on each connection that is open now."""
+        on_loop(self.late.clear)
+        on_loop(lambda: self.muted.update(self.clients))
+
     def deliver_trapped(self) -> None:
         """Also delivers the answers that `mute` has kept back."""
         on_loop(self.late.set)

@@ -8,9 +8,12 @@ import os
 import re
 import shutil
 import signal
+import subprocess
 import time
 from collections.abc import Callable
+from functools import partial
 
+from balancers import begin_behind, hidden_cluster
 from cluster import PATIENCE_S
 from drivers import Driver, Stage, same, varint
 from members import Members, until
@@ -24,6 +27,15 @@ TTL_S, SURVIVING_TTL_S = 12, 18
 
 def rule(number: int) -> Callable[[Callable[[Stage], None]], None]:
     return lambda scenario: SCENARIOS.update({f"{number}-{scenario.__name__}": scenario})
+
+
+def rule_behind_proxies(number: int) -> Callable[[Callable[[str, Stage], None]], None]:
+    return lambda scenario: SCENARIOS.update(
+        {
+            f"{number}-{scenario.__name__}_{program}": partial(scenario, program)
+            for program in ("nginx", "haproxy")
+        }
+    )
 
 
 @rule(1)
@@ -144,6 +156,58 @@ def hung_member(stage: Stage) -> None:
         # Otherwise the next hang would leave no majority.
         members.until_caught_up(member)
         stage.each(lambda one: one.still_holds(*BOTH))
+
+
+@rule(4)
+def hung_member_behind_a_balancer(stage: Stage) -> None:
+    members = hidden_cluster(stage, 1)
+    stage.connect(members)
+    stage.each(lambda one: one.hold(*BOTH, ttl=SURVIVING_TTL_S * 1000))
+    members.proxy.freeze()
+    time.sleep(SURVIVING_TTL_S + 1)
+    stage.each(lambda one: one.still_holds(*BOTH))
+
+
+@rule_behind_proxies(4)
+def hung_member_behind(program: str, stage: Stage) -> None:
+    """The member never wakes, and the proxy cuts no call, so only the client can move on."""
+    members, address = begin_behind(stage, program, timeout_s=3600)
+    waits = ("lead", "first", "second", "third")
+    members.take("observed")
+    observers = [stage.directory / f"observer{number}.log" for number in range(4)]
+    for log in observers:
+        words = ["--json", f"--endpoints={address}", "elect", "observe", "observed"]
+        with log.open("w") as out:
+            command = [os.environ["RINGFENCE_CLI"], *words]
+            process = subprocess.Popen(command, env=members.environment, stdout=out)
+        stage.cleanups.enter_context(process)
+        stage.cleanups.callback(process.kill)
+    until("the observers have begun", lambda: all(log.read_text() for log in observers))
+
+    @stage.each
+    def begins(one: Driver) -> None:
+        one.hold("lock", ttl=SURVIVING_TTL_S * 1000)
+        for job in waits:
+            one.wait_behind_operator(job)
+            one.send("watch", f"{job}-key")
+            one.expect(f"{job}-key", "snapshot")
+
+    # The operator uses the first member.
+    members.processes[1 if members.leader() == 2 else 2].send_signal(signal.SIGSTOP)
+    members.release("observed")
+
+    @stage.each
+    def goes_on(one: Driver) -> None:
+        for job in waits:
+            members.release(one.name(job))
+        changes = [members.api("PUT", f"kv/{one.name(job)}-key")["revision"] for job in waits]
+        for job, revision in zip(waits, changes, strict=True):
+            same("the token", one.expect(job, "acquired"), one.tokens[job])
+            same("the change", one.expect(f"{job}-key", "change"), [revision, 1])
+        time.sleep(SURVIVING_TTL_S / 2)
+        one.still_holds("lock")
+
+    until("all observers know", lambda: all('"leader":null' in o.read_text() for o in observers))
 
 
 @rule(4)
@@ -321,6 +385,20 @@ def place_in_the_queue(stage: Stage) -> None:
     stage.each(lambda one: same("the token", one.expect("lock", "acquired"), one.tokens["lock"]))
 
 
+@rule_behind_proxies(7)
+def place_behind(program: str, stage: Stage) -> None:
+    members, _ = begin_behind(stage, program, timeout_s=18)
+    stage.each(lambda one: one.wait_behind_operator("lock"))
+    stage.each(lambda one: one.wait_behind_operator("lead"))
+    time.sleep(33)
+
+    @stage.each
+    def has_its_place(one: Driver) -> None:
+        for job in BOTH:
+            members.release(one.name(job))
+            same("the token", one.expect(job, "acquired"), one.tokens[job])
+
+
 def takes_over(one: Driver, finishing: str, following: str) -> None:
     one.send("finish", finishing)
     same("the token grew", one.expect(following, "acquired") > one.tokens[finishing], True)
@@ -480,6 +558,30 @@ def renewed_token(stage: Stage) -> None:
     members.login("app", "second password")
     stage.each(lambda one: until("the new token works", lambda: not one.put("lock", "app/key")))
     stage.each(lambda one: rob(one, "lock"))
+
+
+@rule(13)
+def new_password(stage: Stage) -> None:
+    members = stage.cluster()
+    members.start()
+    members.add_user("app", "--lock * --read *")
+    members.enforce_roles()
+    stage.connect(members, RINGFENCE_CREDENTIALS=str(members.login("app")))
+
+    @stage.each
+    def begins(one: Driver) -> None:
+        one.hold(*BOTH, ttl=SURVIVING_TTL_S * 1000)
+        members.take(one.name("standby"))
+        one.send("lead", "standby")
+        one.until_claims("standby", 2)
+
+    members.cli("user", "password", "app", members.password("second password"))
+    time.sleep(3)
+    stage.each(lambda one: one.still_holds(*BOTH))
+    stage.each(lambda one: rob(one, *BOTH))
+    members.login("app", "second password")
+    stage.each(lambda one: members.release(one.name("standby")))
+    stage.each(lambda one: one.expect("standby", "acquired"))
 
 
 @rule(13)
