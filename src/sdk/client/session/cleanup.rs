@@ -29,6 +29,8 @@ use crate::{
 /// `Client::flush` waits for each cleanup's first attempt.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(200);
+/// A cleanup also waits for a renewed token. Otherwise its claim would block others for a TTL.
+const STALE_TOKEN_PAUSE: Duration = Duration::from_secs(2);
 /// How long cleanups keep retrying after their client was dropped. The limit keeps them from piling
 /// up if the cluster is gone for good.
 const TIME_WITHOUT_CLIENT: Duration = Duration::from_secs(600);
@@ -176,7 +178,7 @@ impl Cleaner {
             let _turn = self.turn.lock().await;
             let is_wanted = || self.orphaned.get().is_none_or(|since| since.elapsed() < TIME_WITHOUT_CLIENT);
             while is_unanswered(failure.as_ref()) && is_wanted() {
-                sleep(ATTEMPT_PAUSE).await;
+                sleep(if is_token_stale(failure.as_ref()) { STALE_TOKEN_PAUSE } else { ATTEMPT_PAUSE }).await;
                 failure = self.attempt(request.clone(), ATTEMPT_TIME_MAX).await;
             }
         }
@@ -191,5 +193,10 @@ impl Cleaner {
 
 fn is_unanswered(failure: Option<&Failure>) -> bool {
     let error = failure.map(|failure| &failure.error);
-    matches!(error, Some(Error::Unavailable { .. } | Error::Unknown { .. } | Error::Timeout { .. }))
+    is_token_stale(failure)
+        || matches!(error, Some(Error::Unavailable { .. } | Error::Unknown { .. } | Error::Timeout { .. }))
+}
+
+fn is_token_stale(failure: Option<&Failure>) -> bool {
+    failure.is_some_and(|failure| failure.error.kind() == "UNIDENTIFIED")
 }
