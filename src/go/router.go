@@ -45,6 +45,7 @@ type route struct {
 	member uint64
 	// Unless the route is direct, a proxy may cut a call that is silent for long.
 	isDirect bool
+	answers  atomic.Uint64
 	history  *history
 	ctx      context.Context
 	end      context.CancelFunc
@@ -59,6 +60,7 @@ func (r *route) accept(header *pb.ResponseHeader) error {
 		r.end()
 		return status.Error(codes.Unavailable, "the member belongs to another cluster")
 	}
+	r.answers.Add(1)
 	if !r.isDirect && header.NodeId != 0 && header.NodeId != r.member {
 		r.host.isBalanced.Store(true)
 	}

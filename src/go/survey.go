@@ -78,6 +78,10 @@ func (r *router) findMember() (best *finding) {
 	if r.history != nil {
 		s.floor = r.history.revision.Load()
 	}
+	var answers uint64
+	if r.current != nil {
+		answers = r.current.answers.Load()
+	}
 	s.beginRound(false)
 	var grace <-chan time.Time
 	length, round, warning := roundMin, time.After(roundMin), time.After(probeTimeout)
@@ -86,6 +90,9 @@ func (r *router) findMember() (best *finding) {
 		case <-ctx.Done():
 			return nil
 		case <-grace:
+			if s.isTwin(best) && r.current.answers.Load() > answers {
+				best.link = r.current.link
+			}
 			return best
 		case <-warning:
 			r.log.Warn("ringfence: no member with a majority answers", "members", r.trouble())
@@ -99,6 +106,12 @@ func (r *router) findMember() (best *finding) {
 			if s.probed[found.link] == nil || !s.judge(found) {
 				continue
 			}
+			if s.isTwin(found) {
+				if best == nil || !s.isTwin(best) && best.link != r.current.link {
+					best, grace, round = found, time.After(roundMin), nil
+				}
+				continue
+			}
 			if found.Leader == found.Header.GetNodeId() {
 				return found
 			}
@@ -109,6 +122,14 @@ func (r *router) findMember() (best *finding) {
 			}
 		}
 	}
+}
+
+// isTwin reports whether the route's own member has answered on another link. The route then gets a
+// moment to show that it is only slow: a move would add all its calls to the member's load.
+func (s *survey) isTwin(found *finding) bool {
+	route := s.current
+	return route != nil && route.ctx.Err() == nil && !found.isNew &&
+		found.link != route.link && found.Header.GetNodeId() == route.member
 }
 
 func (s *survey) beginRound(redials bool) {

@@ -8,6 +8,7 @@ import io.grpc.Metadata;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import ringfence.v1.ClusterOuterClass.ClusterMembersRequest;
 import ringfence.v1.ClusterOuterClass.ClusterMembersResponse;
 import ringfence.v1.Common.Consistency;
@@ -19,6 +20,9 @@ final class Link {
   final ChannelCredentials credentials;
   final ManagedChannel channel;
   final Traffic traffic = new Traffic();
+
+  /** Counts the answers to the client's work, but not to a survey. */
+  final AtomicLong answers = new AtomicLong();
 
   /** Connects only when a ping or a renewal is stuck behind a transfer on the channel. */
   final ManagedChannel bypass;

@@ -39,6 +39,7 @@ record Route(
       throw Failure.retry(ending.cause());
     }
     history.note(header);
+    link.answers.incrementAndGet();
     if (!isDirect && header.getNodeId() != 0 && header.getNodeId() != member) {
       link.host.isBalanced = true;
     }

@@ -37,6 +37,7 @@ final class Survey {
   private final TlsFiles tls;
   private final Map<String, String> problems;
   private final Route.History history;
+  private final Route last;
   private final Link current;
   private final long floor;
   private final Semaphore arrivals = new Semaphore(0);
@@ -54,6 +55,7 @@ final class Survey {
     this.hosts = hosts;
     this.tls = tls;
     this.problems = problems;
+    this.last = last;
     history = last == null ? null : last.history();
     current = last == null ? null : last.link();
     floor = history == null ? 0 : history.revision.get();
@@ -63,6 +65,7 @@ final class Survey {
   Finding run(Runnable onStuck) throws InterruptedException {
     Limit warning = Limit.of(Router.PROBE_TIMEOUT);
     Duration length = ROUND_MIN;
+    long answers = current == null ? 0 : current.answers.get();
     try {
       for (boolean redials = false; !grace.isOver(); redials = best == null) {
         beginRound(redials);
@@ -76,7 +79,8 @@ final class Survey {
         }
         length = length.compareTo(ROUND_MAX) < 0 ? length.plus(length.dividedBy(4)) : length;
       }
-      return best;
+      boolean stays = isTwin(best) && current.answers.get() > answers;
+      return stays ? new Finding(current, best.answer, false) : best;
     } finally {
       probes.values().forEach(pair -> pair.forEach(Probe::cancel));
     }
@@ -150,10 +154,28 @@ final class Survey {
       }
     }
     boolean isLeader = answer.getLeader() == header.getNodeId();
-    if (isFresh && (best == null || isLeader || link == current && !grace.isOver())) {
-      best = new Finding(link, answer, !isOwn || header.getRevision() < floor);
+    var found = new Finding(link, answer, !isOwn || header.getRevision() < floor);
+    if (isFresh && isTwin(found)) {
+      if (best == null || !isTwin(best) && best.link != current) {
+        best = found;
+        grace = Limit.of(ROUND_MIN);
+      }
+    } else if (isFresh && (best == null || isLeader || link == current && !grace.isOver())) {
+      best = found;
       grace = grace.atMost(isLeader ? Duration.ZERO : LEADER_GRACE);
     }
+  }
+
+  /**
+   * Returns whether the route's own member has answered on another link. The route then gets a
+   * moment to show that it is only slow: a move would add all its calls to the member's load.
+   */
+  private boolean isTwin(Finding found) {
+    return last != null
+        && !last.ending().isOver()
+        && !found.isNew
+        && found.link != current
+        && found.answer.getHeader().getNodeId() == last.member();
   }
 
   /** Repeats one kind of request. Stale answers show the cluster of a leaderless member. */
