@@ -97,7 +97,7 @@ STEPS = [
     verify("programs", TOOLS, "same_features", "*Cargo.toml Cargo.lock"),
     verify("versus", NATIVE, "versus", "src/tools/versus/", after="install"),
     verify("languages", TOOLS, "scripts/languages check",
-           f"{SUITES} scripts/orders/ docs/languages.md"),
+           f"{SUITES} scripts/orders/ docs/languages.md docs/examples/ tests/compat/clients/stubs/"),
     verify("packages", TOOLS, "scripts/packages check", f"{PACKAGES} tests/compat/clients/"),
     verify("page", TOOLS, "scripts/page check", f"{PAGE} scripts/orders/page/"),
     verify("manual", TOOLS, "scripts/manual check",
@@ -150,7 +150,7 @@ STEPS = [
          "docs/fenced-databases.md", turn=3),
     real("clients", "compat", "scripts/languages clients",
          f"{SUITES} {PACKAGES} {CLIENT} {SERVER} src/go/ src/java/ tests/compat/clients/ "
-         "docs/go.md docs/java.md docs/proxies.md scripts/languages"),
+         "docs/go.md docs/java.md docs/proxies.md docs/examples/python-grpc/ scripts/languages"),
     real("doctests", "compat", "with_own_tmp cargo_test --workspace --doc",
          "src/sdk/ src/tools/gateway/ src/common/async-impl/ cluster/*.rs tests/harness/lib.rs "
          "README.md docs/patterns/", needs="", turn=4),

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from members import output
+from page import languages
 from workshop import Workshop, need
 
 HERE = Path(__file__).resolve().parent
@@ -97,10 +98,21 @@ def python(script: str) -> list[str]:
     return [str(packages() / "venv/bin/python"), str(HERE / script)]
 
 
+@functools.cache
+def on_stubs(script: str) -> list[str]:
+    """Generates Python's stubs as the manual says, and returns a command that can import them."""
+    [example] = [one for one in languages(ROOT / "docs/languages.md") if one.name == "python-grpc"]
+    workshop = Workshop(WORK, ROOT / "proto")
+    workshop.prepare(example)
+    place = workshop.place(example)
+    return ["env", f"PYTHONPATH={place}", f"{place}/venv/bin/python", f"{HERE}/stubs/{script}"]
+
+
 DRIVERS: dict[str, Callable[[], list[str]]] = {
     "rust": lambda: [os.environ["RUST_DRIVER"]],
     "python": lambda: python("driver.py"),
     "node": lambda: ["node", str(packages() / "node/application/driver.mjs")],
     "go": lambda: go("driver", "-race"),
     "java": lambda: java("Driver"),
+    "stubs": lambda: on_stubs("driver.py"),
 }

@@ -1,5 +1,6 @@
 """Tests the client libraries. `scripts/languages --help` describes the commands."""
 
+import re
 import shutil
 import signal
 import statistics
@@ -26,6 +27,10 @@ PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "ele
 RULES = [str(number) for number in range(1, 15)]
 # What etcd's client must be caught at.
 CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never reported `lost`"}
+# The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
+FOR_STUBS = re.compile(
+    r"[12568]-.*|3-forced_release.*|4-(hung_member|narrow_link|rolling_restart)|7-place_in.*"
+)
 Tests = dict[str, Callable[[], object]]
 
 
@@ -91,6 +96,7 @@ def clients(names: list[str]) -> dict[str, str]:
     # Compilers come first, because they would starve the leases of the scenarios.
     results = run({f"build {name}": builds.DRIVERS[name] for name in chosen}, len(chosen))
     commands = {one: builds.DRIVERS[one]() for one in chosen if results[f"build {one}"] == "passed"}
+    stubs = {"stubs": commands.pop("stubs")} if "stubs" in commands else {}
     ours: list[str] = [name for name in ("go", "java") if name in commands]
     busy: Tests = {}
     waiting: Tests = {}
@@ -108,8 +114,9 @@ def clients(names: list[str]) -> dict[str, str]:
                 play, f"{name}-{part}", getattr(libraries, f"{name}_{part}"), {}
             )
     for title, scenario in SCENARIOS.items():
-        if commands and "suite" in parts and title.split("-")[0] in (rules or RULES):
-            waiting[f"{title} ({', '.join(commands)})"] = partial(play, title, scenario, commands)
+        cast = commands | (stubs if FOR_STUBS.fullmatch(title) else {})
+        if cast and "suite" in parts and title.split("-")[0] in (rules or RULES):
+            waiting[f"{title} ({', '.join(cast)})"] = partial(play, title, scenario, cast)
         if "go" in commands and "control" in parts and title in CONTROLS:
             busy["build etcd's driver"] = partial(builds.go, "versus")
             waiting[f"etcd's client fails {title}"] = partial(control, title)

@@ -1,4 +1,4 @@
-"""Checks the page's Python program, and what runs the page: format, lint, types. Changes nothing."""
+"""Checks the page's Python programs, and what runs the page: format, lint, types. Changes nothing."""
 
 from __future__ import annotations
 
@@ -27,7 +27,8 @@ def main() -> None:
     holder = "hold.py"
     (place / holder).write_text(over_http(ROOT / "docs/languages.md")[holder], encoding="utf-8")
     programs = [holder]
-    ours = [str(HERE), *(str(place / name) for name in programs)]
+    on_stubs = [str(ROOT / "docs/examples/python-grpc"), str(ROOT / "tests/compat/clients/stubs")]
+    ours = [str(HERE), *on_stubs, *(str(place / name) for name in programs)]
     ruff, ruffs = str(linters / "venv/bin/ruff"), ["--no-cache", "--config", str(HERE / "ruff.toml")]
     mypy = [str(linters / "venv/bin/mypy"), "--config-file", str(HERE / "mypy.ini"), "--cache-dir=/dev/null"]
     failed = False
@@ -36,6 +37,7 @@ def main() -> None:
         ([ruff, "check", *ruffs, *ours], ROOT),
         ([*mypy, *(str(file) for file in HERE.glob("*.py"))], HERE),
         ([*mypy, *programs], place),
+        ([*mypy, *on_stubs], place),
         ([ruff, "format", "--diff", "--no-cache"], ROOT / "scripts/orders"),
         ([ruff, "check", "--no-cache"], ROOT / "scripts/orders"),
         ([*mypy, "."], ROOT / "scripts/orders"),

@@ -122,20 +122,6 @@ class Cluster:
             raise Failed(f"ringfence {' '.join(words)}: {done.stderr}")
         return [json.loads(line) for line in done.stdout.splitlines()]
 
-    def follow(self, prefix: str, until: str) -> list[Any]:
-        """All changes of these keys that history has, up to that key's."""
-        changes = []
-        with subprocess.Popen(
-            self.tool("watch", prefix, "--from", "1"), env=self.environment, stdout=subprocess.PIPE
-        ) as watch:
-            assert watch.stdout
-            for line in watch.stdout:
-                changes.append(json.loads(line))
-                if changes[-1].get("key") == until:
-                    break
-            watch.kill()
-        return changes
-
     def tool(self, *words: str) -> list[str]:
         tool = os.environ.get("RINGFENCE_CLI", str(self.binaries / "ringfence"))
         return [tool, "--json", "--timeout", "60s", *words]
@@ -146,9 +132,11 @@ class Program:
 
     running: ClassVar[list[Program]] = []
 
-    def __init__(self, command: str, words: list[str], place: Path, cluster: Cluster, log: str = "") -> None:
+    def __init__(
+        self, command: str, words: list[str], place: Path, cluster: Cluster, log: str = "", shares_log: bool = False
+    ) -> None:
         self.output = place / (log or f"{'-'.join(words).replace('/', '')}.log")
-        with self.output.open("wb") as output:
+        with self.output.open("ab" if shares_log else "wb") as output:
             self.process = subprocess.Popen(
                 ["bash", "-c", f'exec {command} "$@"', "bash", *words],
                 cwd=place,

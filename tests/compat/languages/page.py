@@ -9,7 +9,7 @@ from pathlib import Path
 
 FENCED = re.compile(r"^```(\w+)(?: (\S+))?\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 # The arguments that the page shows for each program. The tests pass their own.
-SHOWN = re.compile(r" (lock nightly-job|nightly-job 5)$")
+SHOWN = re.compile(r" nightly-job( 5)?$")
 
 
 @dataclass

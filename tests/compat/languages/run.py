@@ -5,8 +5,7 @@ What they say is compared with what the cluster has.
 
 from __future__ import annotations
 
-import base64
-import json
+import re
 import shutil
 import signal
 import sys
@@ -22,7 +21,9 @@ from workshop import Broken, Unavailable, Workshop, skip
 
 ROOT = Path(__file__).resolve().parents[3]
 STEPS = [str(step) for step in range(1, 11)]
+TTL_S = 10
 OURS = "ours, with token"
+FIRST_STEP = "step 1 with token"
 # How the programs are started that hold a lock by a request.
 HOLDERS = {"hold.sh": "bash", "hold.py": "python3", "hold.mjs": "node", "hold.go": "go run"}
 
@@ -51,12 +52,6 @@ class Run:
                 skip(f"the {language.name} program: {why}")
             except Exception as why:
                 self.fail(f"{language.name} is set up", why)
-
-    def start(self, cluster: Cluster, *words: str) -> dict[str, Program]:
-        return {
-            language.name: Program(language.program, list(words), self.workshop.place(language), cluster)
-            for language in self.ready
-        }
 
     def check(self, title: str, programs: dict[str, Program], holds: Callable[[str, Program], None]) -> None:
         """For each language, at the same time."""
@@ -152,10 +147,14 @@ def lock_by_etcd(run: Run, cluster: Cluster) -> None:
 
 
 def take_turns(run: Run, cluster: Cluster) -> None:
-    """All want one lock, and all want to lead, while one member after another is killed."""
-    locks = run.start(cluster, "lock", "nightly")
-    candidates = run.start(cluster, "elect", "scheduler", "me")
-    next(iter(locks.values())).until(OURS)
+    """All want one lock, while one member after another is killed."""
+    log = run.workshop.directory / "turns.log"
+    log.unlink(missing_ok=True)
+    programs = {
+        one.name: Program(one.program, ["nightly"], run.workshop.place(one), cluster, str(log), shares_log=True)
+        for one in run.ready
+    }
+    next(iter(programs.values())).until(FIRST_STEP)
     first = cluster.leader()
     for node in sorted((node["node"] for node in cluster.nodes()), key=lambda node: node != first):
         cluster.control("kill", str(node))
@@ -163,51 +162,15 @@ def take_turns(run: Run, cluster: Cluster) -> None:
         cluster.ask("kv", "put", "work/killed", str(node))
         cluster.control("restart", str(node))
 
-    tokens: list[int] = []
-
     def finished(_: str, program: Program) -> None:
         if program.ended():
             raise Failed(program.end())
-        tokens.append(int(program.until(OURS)))
 
-    for name, programs, title in [("nightly", locks, "held the lock"), ("scheduler", candidates, "led")]:
-        tokens.clear()
-        run.check(f"{title}, and gave way to the next", programs, finished)
-        work = [entry["value"].split() for entry in reversed(cluster.ask("kv", "history", f"work/{name}"))]
-        # A step whose answer was lost was sent again.
-        done = [step for step in dict.fromkeys((int(token), step) for token, step in work) if step[0] in tokens]
-        if done != [(token, step) for token in sorted(tokens) for step in STEPS]:
-            run.fail(f"one after another, each with a greater token ({name})", Failed(f"{sorted(tokens)}: {work}"))
-
-
-def change_much(cluster: Cluster) -> None:
-    """A key that isn't text, and a revision that is larger than a message may be."""
-    cluster.ask("kv", "put", "--base64", base64.b64encode(b"work/\xff\x00").decode(), "/w==")
-    for part in range(15):
-        puts = [{"put": {"key": f"work/{part:02}{key:03}".ljust(3000, "-"), "value": ""}} for key in range(100)]
-        cluster.ask("kv", "txn", given=json.dumps({"then": puts}))
-    cluster.ask("kv", "delete", "--prefix", "work/")
-    cluster.ask("kv", "put", "work/end", "")
-
-
-def compare_watches(run: Run, cluster: Cluster, watches: dict[str, Program]) -> None:
-    """Each has printed every event that history has, once, in order."""
-    history = cluster.follow("work/", until="work/end")
-
-    def saw_all(_: str, watch: Program) -> None:
-        end = history[-1]
-        watch.until(f"put {end['revision']} work/end")
-        begun = int(watch.until("state of revision"))
-        expected = [f"{event['event']} {event['revision']} {event.get('key', '')}" for event in history]
-        expected = [line for line in expected if int(line.split()[1]) > begun]
-        seen = [line for line in watch.said() if line.startswith(("put ", "delete "))]
-        for wanted, line in zip(expected, seen):
-            if not line.startswith(wanted):
-                raise Failed(f"`{wanted[:80]}` was expected, not `{line[:80]}`")
-        if len(expected) != len(seen):
-            raise Failed(f"{len(seen)} events instead of {len(expected)}")
-
-    run.check("saw each change once, in order", watches, saw_all)
+    run.check("held the lock, and gave way to the next", programs, finished)
+    done = [(int(token), step) for step, token in re.findall(r"step (\d+) with token (\d+)", log.read_text())]
+    tokens = sorted({token for token, _ in done})
+    if len(tokens) != len(programs) or done != [(token, step) for token in tokens for step in STEPS]:
+        run.fail("one after another, each with a greater token", Failed(str(done)))
 
 
 def lose_locks(run: Run, cluster: Cluster) -> None:
@@ -217,11 +180,11 @@ def lose_locks(run: Run, cluster: Cluster) -> None:
         programs = {}
         for language in run.ready:
             place = run.workshop.place(language)
-            programs[language.name] = Program(language.program, ["lock", f"{title}-{language.name}"], place, cluster)
+            programs[language.name] = Program(language.program, [f"{title}-{language.name}"], place, cluster)
         return programs
 
     def doze(_: str, program: Program) -> None:
-        program.until(OURS)
+        program.until(FIRST_STEP)
         program.process.send_signal(signal.SIGSTOP)
 
     def stops(_: str, program: Program) -> None:
@@ -232,7 +195,7 @@ def lose_locks(run: Run, cluster: Cluster) -> None:
     def robbed(name: str, program: Program) -> None:
         # Don't wait for the other programs: a sleeper's lease would run out while they start.
         doze(name, program)
-        cluster.ask("lock", "release", f"robbed-{name}", "--force", "--token", program.until(OURS))
+        cluster.ask("lock", "release", f"robbed-{name}", "--force", "--token", program.until(FIRST_STEP))
         stops(name, program)
         if not any("lost" in line for line in program.said()):
             raise Failed(program.end())
@@ -244,6 +207,7 @@ def lose_locks(run: Run, cluster: Cluster) -> None:
             pool.submit(doze, name, program)
     for node in cluster.nodes():
         cluster.control("pause", str(node["node"]))
+    time.sleep(TTL_S)
     run.check("stopped when its lease was over, and nobody answered", cut_off, stops)
 
 
@@ -261,13 +225,7 @@ def main() -> None:
             cluster.start()
             hold_over_http(run, cluster)
             lock_by_etcd(run, cluster)
-            cluster.enforce_roles()
-            watches = run.start(cluster, "watch", "work/")
-            for watch in watches.values():
-                watch.until("state of revision")
             take_turns(run, cluster)
-            change_much(cluster)
-            compare_watches(run, cluster, watches)
             lose_locks(run, cluster)
         except Failed as why:
             run.fail("the cluster does as it is told", why)

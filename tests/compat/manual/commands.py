@@ -136,7 +136,7 @@ def readme(sandbox: Sandbox) -> None:
     expected = [r"I hold token \d+", "today's report", "I lead", "blue"]
     expected += [r".*curl began with: \d+", "two members are enough", "one member is enough"]
     if shutil.which("grpcurl"):
-        expected += [r' *"owner": true,?']
+        expected += [r' *"state": "HOLD_STATE_HELD",?']
     try:
         sandbox.run(script, expected)
     finally:

@@ -92,11 +92,7 @@ until_ctrl_c() (
     wait $! || true
 )
 
-if ! command -v grpcurl >/dev/null; then
-    # The README searches the output for a session, and would swallow the notice.
-    grpcurl() { echo 'skipped: grpcurl is not installed' >&2 && echo 'no session'; }
-fi
-for tool in etcdctl promtool; do
+for tool in etcdctl grpcurl promtool; do
     if ! command -v "$tool" >/dev/null; then
         eval "$tool() { echo 'skipped: $tool is not installed'; }"
     fi

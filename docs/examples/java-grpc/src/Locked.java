@@ -1,0 +1,70 @@
+import static io.grpc.Status.Code.*;
+import static java.util.concurrent.TimeUnit.SECONDS;
+
+import io.grpc.*;
+import java.security.SecureRandom;
+import java.util.*;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.BiConsumer;
+import ringfence.v1.*;
+import ringfence.v1.LockOuterClass.*;
+import ringfence.v1.SessionOuterClass.*;
+
+public class Locked {
+    static final Set<Status.Code> FINAL =
+        Set.of(INVALID_ARGUMENT, FAILED_PRECONDITION, PERMISSION_DENIED, UNAUTHENTICATED, UNIMPLEMENTED);
+    static final List<ManagedChannel> members = new ArrayList<>();
+    static volatile long validUntil;
+
+    static void work(long token) {
+        for (int step = 1; step <= 10; step++) {
+            if (System.nanoTime() - validUntil >= 0) {
+                System.err.println("the lock is lost");
+                System.exit(1);
+            }
+            System.out.println("step " + step + " with token " + token); // Your work.
+            LockSupport.parkNanos(300_000_000);
+        }
+    }
+
+    /** Tries the members in turn, until one answers. */
+    static void call(BiConsumer<Channel, Integer> send) throws InterruptedException {
+        for (int timeout = 1; ; timeout = Math.min(timeout + 1, 4)) {
+            try {
+                send.accept(members.get(0), timeout);
+                return;
+            } catch (StatusRuntimeException error) {
+                if (error.getStatus().getCode() == NOT_FOUND) return;
+                if (FINAL.contains(error.getStatus().getCode())) throw error;
+                members.get(0).resetConnectBackoff();
+                Collections.rotate(members, 1);
+                Thread.sleep(50);
+            }
+        }
+    }
+
+    public static void main(String[] args) throws Exception {
+        var local = "127.0.0.1:7601,127.0.0.1:7602,127.0.0.1:7603";
+        for (var address : System.getenv().getOrDefault("RINGFENCE_ENDPOINTS", local).split(",")) {
+            members.add(Grpc.newChannelBuilder(address, InsecureChannelCredentials.create()).build());
+        }
+        var request = LockHoldRequest.newBuilder().setName(args[0]).setHolderId(new SecureRandom().nextLong() >>> 1);
+        Thread work = null;
+        while (request.getState() != HoldState.HOLD_STATE_LOST && (work == null || work.isAlive())) {
+            call((member, timeout) -> {
+                long sent = System.nanoTime();
+                var answer = LockGrpc.newBlockingStub(member).withDeadlineAfter(timeout, SECONDS).hold(request.build());
+                validUntil = sent + answer.getValidMs() * 1_000_000;
+                request.setToken(answer.getToken()).setState(answer.getState());
+            });
+            if (work == null && request.getState() != HoldState.HOLD_STATE_WAITING) {
+                long token = request.getToken();
+                work = new Thread(() -> work(token));
+                work.start();
+            }
+        }
+        work.join();
+        var close = SessionCloseRequest.newBuilder().setSessionId(request.getHolderId()).build();
+        call((member, timeout) -> SessionGrpc.newBlockingStub(member).withDeadlineAfter(timeout, SECONDS).close(close));
+    }
+}
