@@ -14,6 +14,7 @@ from functools import partial
 
 import builds
 import election
+import holders
 import libraries
 import settings
 import storm
@@ -164,6 +165,10 @@ def main() -> None:
             seconds = int(rest[0]) if rest else 600
             compete = partial(election.compete, seconds=seconds, clients=election.CLIENTS)
             results = [run_one("election", partial(play, "long-election", compete, {}))]
+        case ["holders", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
+            share = partial(holders.share, seconds=int(rest[0]) if rest else 600)
+            driver = {"stubs": builds.DRIVERS["stubs"]()}
+            results = [run_one("holders", partial(play, "holders", share, driver))]
         case ["bench", *rest] if len(rest) < 2 and all(word.isdecimal() for word in rest):
             measure = partial(bench, count=max(int(rest[0]), 2) if rest else 200)
             results = [run_one("bench", partial(play, "bench", measure, {}))]
