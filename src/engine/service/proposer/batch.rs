@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use ringfence_consensus::{ForwardError, ProposeError};
 use ringfence_core::Entry;
 use ringfence_metrics::{ENTRY_COMMIT, ENTRY_REQUESTS};
@@ -42,22 +43,37 @@ enum Fate {
 
 /// Sends a batch and handles its outcome. Returns whether it was applied.
 pub(super) async fn carry(inner: &Inner, kind: Kind, way: &Way, batch: Vec<Group>) -> bool {
+    let batch = Mutex::new(batch);
     let fate = tokio::select! {
         biased;
         fate = send(inner, way, &batch) => fate,
-        // The leader's answer can't reach a member that is cut off.
-        () = inner.consensus.until(|now| now.cut_off), if matches!(way, Way::There(_)) => Fate::Unknown,
+        () = outlast(inner, kind, way, &batch) => Fate::Unknown,
     };
     let is_done = matches!(fate, Fate::Done(_));
-    settle(inner.lanes.of(kind), batch, fate);
+    settle(inner.lanes.of(kind), batch.into_inner(), fate);
     is_done
 }
 
-async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
+/// Follows the leadership while a forwarded batch waits. Once another member leads, the groups that
+/// are safe to resend go to that one, because the former leader may be frozen. Returns when this
+/// member is cut off, so that no answer can reach it.
+async fn outlast(inner: &Inner, kind: Kind, way: &Way, batch: &Mutex<Vec<Group>>) {
+    let Way::There(asked) = *way else { return std::future::pending().await };
+    inner.consensus.until(|now| now.cut_off || now.leader.is_some_and(|leader| leader != asked)).await;
+    if !inner.node().is_some_and(|node| node.leadership().cut_off) {
+        let now = Instant::now();
+        let is_safe = |group: &&mut Group| group.repeatable && group.deadline > now;
+        let again = batch.lock().iter_mut().filter(is_safe).map(Group::take_for_resending).collect();
+        inner.lanes.of(kind).put_back(again);
+        inner.consensus.until(|now| now.cut_off).await;
+    }
+}
+
+async fn send(inner: &Inner, way: &Way, batch: &Mutex<Vec<Group>>) -> Fate {
     let Some(node) = inner.node() else {
         return Fate::Stopped;
     };
-    let requests: Vec<_> = batch.iter().flat_map(|group| group.requests.iter().cloned()).collect();
+    let requests: Vec<_> = batch.lock().iter().flat_map(|group| group.requests.iter().cloned()).collect();
     let count = requests.len();
     let fate = match way {
         Way::Here(clock) => {
@@ -76,7 +92,7 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
                     let time = begun.elapsed();
                     ENTRY_COMMIT.took(time);
                     #[cfg(not(madsim))]
-                    note_times(inner, batch, begun, time, slow::Way::Here(proposed.index));
+                    note_times(inner, &batch.lock(), begun, time, slow::Way::Here(proposed.index));
                     Fate::Done(admitted.replies(proposed.replies))
                 }
                 Err(ProposeError::NotLeader { .. }) => Fate::NotDone,
@@ -90,7 +106,7 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
             }
         }
         Way::There(leader) => {
-            let last = batch.iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
+            let last = batch.lock().iter().map(|group| group.deadline).max().unwrap_or_else(Instant::now);
             let left = last.saturating_duration_since(Instant::now()).max(FORWARD_TIME_MIN);
             // Planted mistake: time out too early, and resend writes that may have been applied.
             #[cfg(madsim)]
@@ -99,14 +115,14 @@ async fn send(inner: &Inner, way: &Way, batch: &[Group]) -> Fate {
             ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::WriteForwarded);
             #[cfg(not(madsim))]
             let begun = Instant::now();
-            let spans = forwarded(batch);
+            let spans = forwarded(&batch.lock());
             let traces = spans.iter().map(|span| span.trace().to_string()).collect();
             let answer = node.forward_propose(*leader, requests, traces, left).await;
             spans.into_iter().for_each(|span| span.record_forward(*leader));
             match answer {
                 Ok(replies) => {
                     #[cfg(not(madsim))]
-                    note_times(inner, batch, begun, begun.elapsed(), slow::Way::There(*leader));
+                    note_times(inner, &batch.lock(), begun, begun.elapsed(), slow::Way::There(*leader));
                     #[cfg(madsim)]
                     ringfence_probes::hit(ringfence_probes::marks::WRITE_FORWARDED);
                     inner.acknowledged.note(&replies);

@@ -140,6 +140,13 @@ impl Group {
             && self.requests.iter().all(|request| request.connection == 0)
     }
 
+    /// Takes a group out of a batch in flight. A copy without a caller keeps its place, so that the
+    /// batch's replies still match the other groups.
+    pub fn take_for_resending(&mut self) -> Self {
+        let copy = Self::new(self.requests.clone(), self.origin.clone(), Duration::ZERO, oneshot::channel().0);
+        Self { maybe_done: true, ..std::mem::replace(self, Self { repeatable: false, ..copy }) }
+    }
+
     /// The group's size.
     pub fn size(&self) -> Size {
         Size { requests: self.requests.len(), bytes: self.bytes }

@@ -246,6 +246,23 @@ async fn a_write_stuck_at_a_former_leader_blocks_no_others() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_idempotent_writes_at_a_frozen_leader_go_to_the_next_one() {
+    let cluster = fake_cluster(OTHER, 1 << 20);
+    cluster.fake.mute.lock().push(2);
+    let numbered = Request { id: Some(RequestId { session: SessionId(7), sequence: 1 }), ..put("numbered") };
+    let [plain, numbered] = [put("plain"), numbered].map(|request| {
+        let proposer = cluster.proposer.clone();
+        tokio::spawn(async move { proposer.propose(vec![request]).await })
+    });
+    settle().await;
+    cluster.fake.apply(&Entry { requests: vec![open(7)], ..Entry::default() });
+    cluster.fake.lead(Leadership { term: 2, leader: Some(3), ..OTHER });
+    let replies = tokio::time::timeout(Duration::from_secs(1), numbered).await.unwrap().unwrap().unwrap();
+    assert!(revision(&replies[0]) > 0 && !plain.is_finished());
+    assert_eq!(*cluster.fake.forwarded.lock(), [(2, 2), (3, 1)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_write_waits_for_a_leader_and_gives_up_without_one() {
     let cluster = fake_cluster(NOBODY, 1 << 20);
     let given_up = cluster.proposer.propose(vec![put("a")]).await;
@@ -319,7 +336,7 @@ async fn a_full_queue_refuses_at_once_and_a_stop_answers_all_queued_writes() {
     assert_eq!(cluster.proposer.propose_one(put("a")).await, Err(WriteError::Stopping));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_flood_of_writes_holds_up_neither_leases_nor_locks() {
     let cluster = fake_cluster(ME, 1 << 20);
     cluster.proposer.propose_one(open(7)).await.unwrap().unwrap();
