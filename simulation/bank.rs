@@ -158,6 +158,7 @@ pub const EXPECTED: &[Expected] = expected! {
     HashesNotCompared, Lies, false, ["agreement"], "Members don't compare their state hashes.";
     LateHeartbeatDropped, Calm, false, ["progress"], "The leader drops a heartbeat's answer that takes longer than the heartbeat's interval.";
     LeaderNeverGivesWay, Calm, false, ["progress"], "A leader that can't commit keeps sending heartbeats, so that no other is elected.";
+    SnapshotIsNoProgress, Calm, false, ["progress"], "A leader gives way although the snapshot of a member that it needs advances.";
     CandidateSkipsLargePing, Calm, true, ["scenario"], "A member stands for election without testing whether its large messages pass.";
     ReplacedDiskVotes, Calm, true, ["scenario"], "A member's former disk votes again, although another disk has replaced it.";
     EachRestoreFounds, Calm, true, ["scenario"], "Each restored member serves as a cluster of its own.";

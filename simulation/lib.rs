@@ -54,6 +54,8 @@ pub mod regressions;
 #[cfg(madsim)]
 pub mod scenarios;
 #[cfg(madsim)]
+mod slow_snapshot;
+#[cfg(madsim)]
 pub mod trace;
 #[cfg(madsim)]
 pub mod world;

@@ -365,6 +365,12 @@ async fn simulate(schedule: &Schedule, plan: &Plan, recorder: Recorder) -> (Hist
         }
     }
     faults.mend_all().await;
+    if let Some(voters) = core.as_ref().and_then(|_| lasting::voters_for_slow_snapshot(&world, &faults)) {
+        if let Err(what) = crate::slow_snapshot::check(&world, voters).await {
+            wrong.push(Broken { checker: "progress", at: world.recorder().now(), what });
+        }
+        faults.mend_all().await;
+    }
     info!("everything is mended");
     if let Clients::Workers(workers) = &mut clients {
         workers.finish().await;

@@ -79,6 +79,13 @@ pub(super) async fn large_messages_of_two(world: World) -> Result<(), String> {
     settle(&world).await.map(drop)
 }
 
+/// Leaves three of five, one of which needs a slow snapshot.
+pub(super) async fn slow_snapshot(world: World) -> Result<(), String> {
+    crate::slow_snapshot::check(&world, world.servers()).await?;
+    world.servers().into_iter().for_each(|id| _ = world.boot(id));
+    settle(&world).await.map(drop)
+}
+
 /// Repairs the network, and returns the leader once all members serve.
 async fn settle(world: &World) -> Result<u64, String> {
     world.heal_network();

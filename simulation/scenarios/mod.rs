@@ -129,6 +129,12 @@ pub const ALL: &[Scenario] = &[
         script: |world| Box::pin(lasting_faults::cuts(world)),
     },
     Scenario {
+        name: "slow-snapshot",
+        about: "two of five are down and a third needs a slow snapshot: the leader stays until it has arrived",
+        plan: || Plan { keep_entries: 0, ..default_timeouts(5) },
+        script: |world| Box::pin(lasting_faults::slow_snapshot(world)),
+    },
+    Scenario {
         name: "former-leader-of-three",
         about: "a follower of the new leader gets no stale read index from the former one",
         plan: || default_timeouts(3),

@@ -10,6 +10,8 @@ use crate::world::{Machine, World};
 
 /// The time in which a repaired cluster finishes its founding or a change of members.
 const SETTLES_WITHIN: Duration = Duration::from_secs(20);
+/// With more entries kept in the log, it takes too many writes until a member needs a snapshot.
+const KEPT_ENTRIES_MAX: u64 = 100;
 
 /// Returns the core. Returns `None`, with everything repaired, if the voters remain unknown.
 pub async fn mend_core(world: &World, faults: &Injector<SimulatedTarget>) -> Option<Vec<u64>> {
@@ -32,6 +34,16 @@ pub async fn mend_core(world: &World, faults: &Injector<SimulatedTarget>) -> Opt
         break_further(world, id, &mut chance);
     }
     Some(core)
+}
+
+/// Returns the voters if this seed goes on to a slow snapshot.
+#[must_use]
+pub fn voters_for_slow_snapshot(world: &World, faults: &Injector<SimulatedTarget>) -> Option<Vec<u64>> {
+    let (whole, voters) = faults.target().operator().settled()?;
+    // Among three voters, no third member of the majority could depose the leader.
+    let is_drawn = Chance::new(world.plan().seed, "slow snapshot").percent(if voters > 3 { 50 } else { 5 });
+    let is_possible = voters > 2 && whole.len() == voters && whole.iter().all(|id| world.is_up(*id));
+    (is_drawn && is_possible && world.plan().keep_entries <= KEPT_ENTRIES_MAX).then(|| whole.into_iter().collect())
 }
 
 /// Returns the voters that have their data, and the number of all voters.

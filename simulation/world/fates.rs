@@ -92,6 +92,8 @@ pub(super) struct Net {
     pub(super) cut: BTreeSet<(Machine, Machine)>,
     /// The links that drop entries, snapshots and large pings, and pass all small messages.
     pub(super) narrow: BTreeSet<(Machine, Machine)>,
+    /// The time that each of a snapshot's first chunks takes.
+    pub(super) snapshot_gap: Duration,
     /// The active faults of connections.
     pub(super) disturbances: Vec<Disturbance>,
     /// The number of messages that each kind of fault affected.
@@ -113,6 +115,7 @@ impl Net {
             confirmations: BTreeMap::new(),
             cut: BTreeSet::new(),
             narrow: BTreeSet::new(),
+            snapshot_gap: Duration::ZERO,
             disturbances: Vec::new(),
             troubled: BTreeMap::new(),
         }
@@ -129,7 +132,7 @@ impl Net {
         let apply = self.applies.values().copied().max().unwrap_or_default();
         (
             self.round_trip + slowest + late + sync + apply,
-            odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty(),
+            odds.lose + odds.lose_answer + odds.hang > 0.0 || !self.narrow.is_empty() || !self.snapshot_gap.is_zero(),
         )
     }
 

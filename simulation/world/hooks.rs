@@ -83,6 +83,10 @@ impl hooks::World for WorldHooks {
         (world.plan().moments && world.plan().allows(Technique::SmallParts)).then_some(PART_BYTES)
     }
 
+    fn snapshot_gap(&self) -> Duration {
+        self.world().map_or(Duration::ZERO, |world| world.inner().net.snapshot_gap)
+    }
+
     fn part_gap(&self) -> Duration {
         let has_gaps = self.world().is_some_and(|world| world.plan().allows(Technique::SmallParts));
         if has_gaps { PART_GAP } else { Duration::ZERO }

@@ -44,6 +44,12 @@ impl World {
         self.note_weather();
     }
 
+    /// Makes each of a snapshot's first chunks take this long. Zero ends that.
+    pub fn slow_snapshots(&self, gap: Duration) {
+        self.inner().net.snapshot_gap = gap;
+        self.note_weather();
+    }
+
     /// Returns true if any link drops entries.
     #[must_use]
     pub fn drops_large(&self) -> bool {

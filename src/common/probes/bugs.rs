@@ -233,6 +233,8 @@ bank! {
     LateHeartbeatDropped = "late-heartbeat-dropped",
     /// A leader that can't commit keeps sending heartbeats, so that no other is elected.
     LeaderNeverGivesWay = "leader-never-gives-way",
+    /// A leader gives way although the snapshot of a member that it needs advances.
+    SnapshotIsNoProgress = "snapshot-is-no-progress",
     /// A member stands for election without testing whether its large messages pass.
     CandidateSkipsLargePing = "candidate-skips-large-ping",
     /// A member's former disk votes again, although another disk has replaced it.

@@ -132,6 +132,8 @@ pub trait World {
     fn part_bytes(&self) -> Option<usize>;
     /// Returns how long a watch pauses between two parts of a large revision.
     fn part_gap(&self) -> Duration;
+    /// Returns how long each of a snapshot's first chunks takes.
+    fn snapshot_gap(&self) -> Duration;
     /// Returns the current limit of the state's memory, if any.
     fn state_bytes_max(&self) -> Option<u64>;
     /// Reports that an attempt of a numbered put in this session ended without an answer.

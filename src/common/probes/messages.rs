@@ -86,6 +86,16 @@ pub async fn wait_between_parts() {
     pause(ask(|world| world.part_gap())).await;
 }
 
+/// The chunks at the start of each snapshot that the simulation can slow down.
+pub const SLOW_CHUNKS: u32 = 8;
+
+/// Pauses before a snapshot's chunk with this number, as a slow link would.
+pub async fn wait_for_chunk(number: usize) {
+    if number < SLOW_CHUNKS as usize {
+        pause(ask(|world| world.snapshot_gap())).await;
+    }
+}
+
 /// Returns true if a message to this address arrives, and its answer comes back.
 #[must_use]
 pub fn reaches(kind: &'static str, address: &str) -> bool {

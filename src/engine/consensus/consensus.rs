@@ -1,10 +1,13 @@
 //! The operations that the service needs from the consensus layer.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use async_trait::async_trait;
 use ringfence_core::{Entry, Refusal, Reply, Request};
-use ringfence_proto::{peer::Report, v1};
+use ringfence_proto::{
+    peer::{Motive, Report},
+    v1,
+};
 
 use crate::{
     Admin, AdminDone, AdminError, ForwardError, Leadership, Member, NodeStatus, ProposeError, Proposed, ReadIndexError,
@@ -114,6 +117,13 @@ pub trait Membership: Consensus {
     /// # Errors
     /// See [`ForwardError`].
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError>;
+
+    /// Reads the table of peers: each other member's status of about a second ago, or why it
+    /// doesn't answer. Use [`Membership::forward_status`] where safety depends on the answer.
+    fn peers(&self) -> BTreeMap<u64, Result<v1::MemberStatus, String>>;
+
+    /// Returns the last term in which this member gave up leading, and why.
+    fn gave_way(&self) -> Option<(u64, Motive)>;
 
     /// Exchanges reports with another member; see [`crate::Forwards::exchange`]. Cancel safe.
     ///

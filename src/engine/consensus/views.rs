@@ -3,12 +3,29 @@
 use std::collections::BTreeMap;
 
 use ringfence_core::{Refusal, Reply};
-use ringfence_proto::v1::PeerLink;
+use ringfence_proto::{peer::Motive, v1::PeerLink};
 
 use crate::Alarm;
 
 /// The error message that a member gives after it was removed from its cluster.
 pub const REMOVED: &str = "this member was removed from its cluster: stop it, and take it out of clients' endpoints";
+
+/// Says why a leader gives up leading, for the log and the page.
+pub fn explain(motive: Motive) -> &'static str {
+    match motive {
+        Motive::Unknown => "its reason is unknown",
+        Motive::Asked => "an operator asked for it",
+        Motive::Stopping => "it was told to stop",
+        Motive::Removed => "an operator removes it",
+        Motive::Quarantined => "it is quarantined",
+        Motive::DiskFull => "its disk is full",
+        Motive::DiskStalls => "its disk stalls",
+        Motive::BetterLinked => "followers can't connect to its peer port",
+        Motive::Preferred => "a member has a higher leader_priority",
+        Motive::NoMajority => "no majority answers it",
+        Motive::NoCommits => "its entries reach no majority",
+    }
+}
 
 /// A member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -212,6 +212,7 @@ async fn members_agree_on_the_past_and_tell_a_crash_from_a_shutdown() {
     };
     api.ask("POST /v1/cluster/leader", "").await;
     api.get_when("timeline", has_change("handover")).await;
+    api.get_when("timeline", |it| it["leaders"].to_string().contains("handed over: an operator asked for it")).await;
 
     for (reason, state, kind) in [("lost", "down", "member_down"), ("shutdown", "stopped", "member_stopped")] {
         let leader = cluster.leader().await;

@@ -1,11 +1,10 @@
-//! Membership changes and leadership transfers. They run only on the leader.
+//! Membership changes. They run only on the leader.
 
 pub mod newcomer;
 pub mod promotion;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    future::Future,
     time::Duration,
 };
 
@@ -15,7 +14,8 @@ use openraft::{
     raft::Precondition,
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
-use ringfence_consensus::{Admin, AdminDone, AdminError, Ineligible, Member};
+use ringfence_consensus::{Admin, AdminDone, AdminError, Member};
+use ringfence_proto::peer::Motive;
 use ringfence_replica::Stopping;
 
 use self::newcomer::{check_addresses, expect_itself};
@@ -80,7 +80,7 @@ impl Administrator {
             Admin::AddLearner(member) => self.add_learner(member).await?,
             Admin::Promote { id, force } => self.promote(id, force).await?,
             Admin::Remove { id, force } => self.remove(id, force).await?,
-            Admin::TransferLeader { id } => return self.transfer(id).await,
+            Admin::TransferLeader { id } => return self.transfer(id, Motive::Asked).await,
         }
         Ok(AdminDone::default())
     }
@@ -101,7 +101,8 @@ impl Administrator {
         members_in(&membership(&self.raft))
     }
 
-    fn is_member(&self, id: u64) -> bool {
+    /// Whether this node's newest configuration lists that member.
+    pub fn is_member(&self, id: u64) -> bool {
         membership(&self.raft).get_node(&id).is_some()
     }
 
@@ -200,7 +201,9 @@ impl Administrator {
             let successor = self.successor(&left, self.patience).await;
             self.expect_leader()?;
             match successor {
-                Ok(successor_id) => return Err(AdminError::NotLeader { leader: self.hand_to(successor_id).await? }),
+                Ok(successor_id) => {
+                    return Err(AdminError::NotLeader { leader: self.hand_to(successor_id, Motive::Removed).await? });
+                }
                 Err(ineligible) if !force => return Err(AdminError::CannotLead(ineligible)),
                 Err(_) => {}
             }
@@ -321,70 +324,6 @@ impl Administrator {
             )))) if expected == configuration => Err(AdminError::Busy),
             Ok(Err(error)) => Err(admin_error(error)),
             Err(_) => Err(AdminError::Unknown("no quorum in time".to_owned())),
-        }
-    }
-
-    /// Transfers leadership. The result names the new leader, because the caller may not have heard
-    /// from that leader yet.
-    async fn transfer(&self, id: u64) -> Result<AdminDone, AdminError> {
-        let me = *self.raft.node_id();
-        let voters = self.voters();
-        let among = match id {
-            0 if voters.iter().all(|voter| *voter == me) => return Err(AdminError::LastVoter(me)),
-            0 => voters,
-            id if !self.is_member(id) => return Err(AdminError::MemberUnknown(id)),
-            id if !voters.contains(&id) => return Err(AdminError::NotAVoter(id)),
-            id if id == me => return Ok(AdminDone { leader: Some(me) }),
-            id => BTreeSet::from([id]),
-        };
-        let successor = self.successor(&among, self.patience).await;
-        self.expect_leader()?;
-        let successor = successor.map_err(AdminError::CannotLead)?;
-        match self.hand_to(successor).await? {
-            Some(leader) if leader == successor || id == 0 => {
-                #[cfg(madsim)]
-                ringfence_probes::hit(ringfence_probes::marks::LEADERSHIP_TRANSFERRED);
-                Ok(AdminDone { leader: Some(leader) })
-            }
-            Some(leader) => Err(AdminError::Unknown(format!("node {leader} leads now"))),
-            None => Err(AdminError::Unknown(format!("node {successor} did not take over in time"))),
-        }
-    }
-
-    /// Hands leadership over, and waits until another node is the leader. Returns that node's id,
-    /// or `None` on timeout.
-    async fn hand_to(&self, successor_id: u64) -> Result<Option<u64>, AdminError> {
-        self.raft.trigger().transfer_leader(successor_id).await.map_err(|_| AdminError::Stopped)?;
-        match Runtime::timeout(self.timeout, self.led_by_another(*self.raft.node_id())).await {
-            Ok(Some(leader)) => Ok(Some(leader)),
-            Ok(None) => Err(AdminError::Stopped),
-            Err(_) => Ok(None),
-        }
-    }
-
-    /// Begins to hand leadership to another voter. From then on, this node proposes no more entries
-    /// in the current term.
-    ///
-    /// # Errors
-    /// If no voter can take over within `patience`, this node remains leader, and the error lists
-    /// the reasons. The list is empty if there is no other voter, or if raft has stopped.
-    pub async fn give_away(&self, patience: Duration) -> Result<(), Vec<Ineligible>> {
-        let successor = self.successor(&self.voters(), patience).await?;
-        self.raft.trigger().transfer_leader(successor).await.map_err(|_| Vec::new())
-    }
-
-    /// Waits until another node is the leader, and returns its id. Returns `None` if raft stops.
-    /// Cancel safe.
-    pub fn led_by_another(&self, me: u64) -> impl Future<Output = Option<u64>> + Send {
-        let mut metrics = self.raft.server_metrics();
-        async move {
-            loop {
-                let leader = metrics.borrow_and_update().current_leader;
-                if let Some(leader) = leader.filter(|leader| *leader != me) {
-                    return Some(leader);
-                }
-                metrics.changed().await.ok()?;
-            }
         }
     }
 }

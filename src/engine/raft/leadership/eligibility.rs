@@ -1,108 +1,118 @@
-//! Decides whether this node may act as leader, and whether it may stand for election. With a full
-//! or stalled disk, the node may do neither. The node also may not act as leader while it can't
-//! reach a majority.
+//! Tells the rest of the member whether it may act as leader, and whether it may stand for
+//! election.
 //!
-//! If this node is Raft's leader but isn't eligible, the rest of the server doesn't treat it as
-//! leader. The cluster's clock then stops, so that no session expires because of a disk or network
-//! fault.
+//! If this member is Raft's leader but isn't eligible, the server doesn't treat it as leader. The
+//! cluster's clock then stops, so that no session expires because of a disk or network fault.
 
 use std::{pin::pin, sync::Arc};
 
-use openraft_rt::{AsyncRuntime, WatchReceiver};
+use futures::future::select;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 
-use super::quorum::Quorum;
+use super::{
+    policy::{Contact, Disk},
+    table::Table,
+};
 use crate::{
-    admin::Administrator,
-    handle::{Raft, leading_term},
+    handle::Raft,
     network::leader_contact::LeaderContact,
-    runtime::Runtime,
-    storage::{
-        free_space::{FreeSpace, SpaceObserver},
-        stall::{LogPosition, Stall, StallObserver},
-    },
-    types::LogId,
+    storage::{free_space::FreeSpace, stall::Stall},
 };
 
-/// A node's eligibility to lead. Clones share their state.
+/// A member's eligibility to lead. Clones share their state.
 #[derive(Clone)]
 pub struct Eligibility {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    administrator: Administrator,
+    raft: Raft,
     free_space: FreeSpace,
     stall: Stall,
-    quorum: Quorum,
     heard: LeaderContact,
+    table: Arc<Mutex<Table>>,
+    contact: Mutex<Contact>,
+    contact_changed: Notify,
     /// Whether elections wait for [`Eligibility::allow_elections`]. The lock is held while enabling
     /// or disabling raft's elections, so that an outdated decision can't overwrite a newer one.
     postponed: Mutex<bool>,
-    /// The term in which this node began to give up leadership. The node does that at most once per
-    /// term.
-    given_up: Mutex<Option<u64>>,
 }
 
 impl Eligibility {
-    pub fn new(
-        administrator: Administrator,
-        free_space: FreeSpace,
-        stall: Stall,
-        quorum: Quorum,
-        heard: LeaderContact,
-    ) -> Self {
-        let (postponed, given_up) = (Mutex::new(!administrator.raft.config().enable_elect), Mutex::default());
-        let inner = Inner { administrator, free_space, stall, quorum, heard, postponed, given_up };
-        Self { inner: Arc::new(inner) }
+    pub fn new(raft: Raft, free_space: FreeSpace, stall: Stall, heard: LeaderContact) -> Self {
+        let (postponed, table) = (Mutex::new(!raft.config().enable_elect), Arc::default());
+        let (contact, contact_changed) = Default::default();
+        Self { inner: Arc::new(Inner { raft, free_space, stall, heard, table, contact, contact_changed, postponed }) }
     }
 
-    /// Returns the node's Raft instance.
+    /// Returns the member's Raft instance.
     pub fn raft(&self) -> &Raft {
-        &self.inner.administrator.raft
+        &self.inner.raft
     }
 
-    /// Whether this node may act as leader if raft elects it.
+    /// Returns the table of peers.
+    pub fn table(&self) -> &Arc<Mutex<Table>> {
+        &self.inner.table
+    }
+
+    /// Returns the state of the disk.
+    pub fn disk(&self) -> Disk {
+        let Inner { free_space, stall, .. } = &*self.inner;
+        Disk { is_full: free_space.is_full(), is_left_behind: stall.is_aside(), is_unsteady: stall.is_unsteady() }
+    }
+
+    /// Whether this member may act as leader if raft elects it.
     pub fn may_lead(&self) -> bool {
-        !self.inner.free_space.is_full() && !self.inner.stall.is_aside() && !self.inner.quorum.is_silent()
+        self.disk().forbids_leading().is_none() && *self.inner.contact.lock() == Contact::Answering
     }
 
-    /// Whether this node is the leader but has lost contact with a majority.
-    pub fn is_cut_off(&self) -> bool {
-        self.inner.quorum.is_lost()
-    }
-
-    /// Whether this node refuses entries for lack of space.
-    pub fn is_disk_full(&self) -> bool {
-        self.inner.free_space.is_full()
-    }
-
-    /// Whether this node may stand for election.
+    /// Whether this member may stand for election.
     pub fn may_stand(&self) -> bool {
-        !self.inner.free_space.is_full() && !self.inner.stall.is_unsteady()
+        self.disk().may_stand()
     }
 
-    /// While the disk is stalled, returns the leader that has sent this node messages since the
-    /// stall began. Raft doesn't report that leader yet, because Raft is still waiting for the disk
-    /// to save the vote.
+    /// Whether this member is the leader but has lost contact with a majority.
+    pub fn is_cut_off(&self) -> bool {
+        *self.inner.contact.lock() == Contact::Lost
+    }
+
+    /// Waits until [`Eligibility::is_cut_off`]. Cancel safe.
+    pub async fn cut_off(&self) {
+        loop {
+            let changed = self.inner.contact_changed.notified();
+            if self.is_cut_off() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Publishes the policy's judgement of this leader's contact.
+    pub fn set_contact(&self, contact: Contact) {
+        *self.inner.contact.lock() = contact;
+        self.inner.contact_changed.notify_waiters();
+    }
+
+    /// While the disk is stalled, returns the leader that has sent this member messages since the
+    /// stall began. Raft doesn't report that leader yet, because it waits to save the vote.
     pub fn leader_heard_during_stall(&self) -> Option<u64> {
         if self.inner.stall.is_stalled() { self.inner.heard.last() } else { None }
     }
 
-    /// Enables or disables raft's elections on this node. Call this method whenever eligibility
-    /// changes.
+    /// Enables or disables raft's elections on this member.
     pub fn review(&self) {
         let postponed = self.inner.postponed.lock();
         self.raft().runtime_config().elect(!*postponed && self.may_stand());
     }
 
-    /// Lets a node stand for election that started with elections turned off.
+    /// Lets a member stand for election that started with elections turned off.
     pub fn allow_elections(&self) {
         *self.inner.postponed.lock() = false;
         self.review();
     }
 
-    /// Waits until a full or stalled disk keeps this node from applying entries. Cancel safe.
+    /// Waits until a full or stalled disk keeps this member from applying entries. Cancel safe.
     pub async fn held_up(&self) {
         tokio::select! {
             biased;
@@ -111,85 +121,21 @@ impl Eligibility {
         }
     }
 
-    /// Calls `check` now, and again whenever eligibility may have changed, until `check` returns a
-    /// value. Cancel safe.
+    /// Resolves if the disk, the contact or the heard leader changes after this call. Cancel safe.
+    pub fn changed(&self) -> impl Future<Output = ()> {
+        let Inner { free_space, stall, heard, contact_changed, .. } = &*self.inner;
+        let (a, b, c, d) = (free_space.changed(), stall.changed(), contact_changed.notified(), heard.changed());
+        async move { drop(select(select(pin!(a), pin!(b)), select(pin!(c), pin!(d))).await) }
+    }
+
+    /// Calls `check` now, and again after each change, until it returns a value. Cancel safe.
     pub async fn until<T>(&self, check: impl Fn() -> Option<T>) -> T {
         loop {
-            let (mut free_space, mut stall) = (pin!(self.inner.free_space.changed()), pin!(self.inner.stall.changed()));
-            let (mut quorum, mut heard) = (pin!(self.inner.quorum.changed()), pin!(self.inner.heard.changed()));
-            for changed in [&mut free_space, &mut stall, &mut quorum, &mut heard] {
-                // Register for notifications before calling `check`, so that a change right after
-                // the call isn't missed.
-                changed.as_mut().enable();
-            }
+            let changed = self.changed();
             if let Some(found) = check() {
                 return found;
             }
-            tokio::select! {
-                biased;
-                () = free_space => {}
-                () = stall => {}
-                () = quorum => {}
-                () = heard => {}
-            }
+            changed.await;
         }
-    }
-
-    /// Starts a leadership transfer to any eligible voter, and returns without waiting. Starts at
-    /// most one transfer per term. If no voter is eligible, this node stays leader, and a later
-    /// call may try again unless the node has recovered.
-    pub fn give_up_leading(&self) {
-        let term = leading_term(self.raft());
-        if term.is_none() || std::mem::replace(&mut *self.inner.given_up.lock(), term) == term {
-            return;
-        }
-        let eligibility = self.clone();
-        Runtime::spawn(async move {
-            let administrator = &eligibility.inner.administrator;
-            if administrator.give_away(administrator.patience).await.is_err() {
-                *eligibility.inner.given_up.lock() = None;
-            }
-        });
-    }
-}
-
-impl SpaceObserver for Eligibility {
-    fn filled(&self) {
-        self.review();
-    }
-
-    fn remains_full(&self) {
-        self.give_up_leading();
-    }
-
-    async fn freed(&self) {
-        self.review();
-        // Trigger the snapshot that the full disk may have postponed. This fails only if raft has
-        // stopped.
-        let _ = self.raft().trigger().snapshot().await;
-    }
-}
-
-impl StallObserver for Eligibility {
-    fn log_position(&self) -> LogPosition {
-        let metrics = self.raft().data_metrics();
-        let metrics = metrics.borrow_watched();
-        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        LogPosition { last: index(metrics.last_log), applied: index(metrics.last_applied) }
-    }
-
-    fn stalled(&self) {
-        // Forget the last known leader: only messages that arrive after the stall began should
-        // count.
-        self.inner.heard.forget();
-        self.review();
-    }
-
-    fn step_aside(&self) {
-        self.give_up_leading();
-    }
-
-    fn recovered(&self) {
-        self.review();
     }
 }

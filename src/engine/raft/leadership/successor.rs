@@ -1,21 +1,104 @@
-//! Finds a member that can take over leadership. The leader asks the candidates beforehand, because
-//! a transfer can't be undone: if the target can't lead, the cluster has no leader until an
-//! election timeout.
+//! Hands leadership over. The leader asks the candidates afresh, because a transfer can't be
+//! undone: if the target can't lead, the cluster has no leader until an election timeout.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use openraft_rt::{AsyncRuntime, WatchReceiver};
-use ringfence_consensus::{Ineligibility, Ineligible};
+use ringfence_consensus::{AdminDone, AdminError, Ineligibility, Ineligible, explain};
+use ringfence_proto::peer::Motive;
 
+use super::policy::fit_to_lead;
 use crate::{
     admin::{Administrator, Instant},
-    handle::peer_address,
+    handle::{leading_term, peer_address},
     network::forward::Forwarder,
     runtime::Runtime,
 };
 
 impl Administrator {
+    /// Transfers leadership. The result names the new leader, because the caller may not have heard
+    /// from that leader yet.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn transfer(&self, id: u64, motive: Motive) -> Result<AdminDone, AdminError> {
+        let me = *self.raft.node_id();
+        let voters = self.voters();
+        let among = match id {
+            0 if voters.iter().all(|voter| *voter == me) => return Err(AdminError::LastVoter(me)),
+            0 => voters,
+            id if !self.is_member(id) => return Err(AdminError::MemberUnknown(id)),
+            id if !voters.contains(&id) => return Err(AdminError::NotAVoter(id)),
+            id if id == me => return Ok(AdminDone { leader: Some(me) }),
+            id => BTreeSet::from([id]),
+        };
+        let successor = self.successor(&among, self.patience).await;
+        self.expect_leader()?;
+        let successor = successor.map_err(AdminError::CannotLead)?;
+        match self.hand_to(successor, motive).await? {
+            Some(leader) if leader == successor || id == 0 => {
+                #[cfg(madsim)]
+                ringfence_probes::hit(ringfence_probes::marks::LEADERSHIP_TRANSFERRED);
+                Ok(AdminDone { leader: Some(leader) })
+            }
+            Some(leader) => Err(AdminError::Unknown(format!("node {leader} leads now"))),
+            None => Err(AdminError::Unknown(format!("node {successor} did not take over in time"))),
+        }
+    }
+
+    /// Hands leadership over, and waits until another node is the leader. Returns that node's id,
+    /// or `None` on timeout.
+    ///
+    /// # Errors
+    /// If raft stops.
+    pub async fn hand_to(&self, successor: u64, motive: Motive) -> Result<Option<u64>, AdminError> {
+        self.begin_transfer(successor, motive).await?;
+        match Runtime::timeout(self.timeout, self.led_by_another(*self.raft.node_id())).await {
+            Ok(Some(leader)) => Ok(Some(leader)),
+            Ok(None) => Err(AdminError::Stopped),
+            Err(_) => {
+                self.pool.traffic().set_motive(None);
+                Ok(None)
+            }
+        }
+    }
+
+    async fn begin_transfer(&self, to: u64, motive: Motive) -> Result<(), AdminError> {
+        match motive {
+            Motive::BetterLinked => tracing::warn!(to, "this leader hands leadership over: {}", explain(motive)),
+            _ => tracing::info!(to, "this leader hands leadership over: {}", explain(motive)),
+        }
+        self.pool.traffic().set_motive(leading_term(&self.raft).map(|term| (term, motive)));
+        self.raft.trigger().transfer_leader(to).await.map_err(|_| AdminError::Stopped)
+    }
+
+    /// Begins to hand leadership to another voter. From then on, this node proposes no more entries
+    /// in the current term.
+    ///
+    /// # Errors
+    /// If no voter can take over within `patience`, this node remains leader, and the error lists
+    /// the reasons. The list is empty if there is no other voter, or if raft has stopped.
+    pub async fn give_away(&self, patience: Duration, motive: Motive) -> Result<(), Vec<Ineligible>> {
+        let successor = self.successor(&self.voters(), patience).await?;
+        self.begin_transfer(successor, motive).await.map_err(|_| Vec::new())
+    }
+
+    /// Waits until another node is the leader, and returns its id. Returns `None` if raft stops.
+    /// Cancel safe.
+    pub fn led_by_another(&self, me: u64) -> impl Future<Output = Option<u64>> + Send {
+        let mut metrics = self.raft.server_metrics();
+        async move {
+            loop {
+                let leader = metrics.borrow_and_update().current_leader;
+                if let Some(leader) = leader.filter(|leader| *leader != me) {
+                    return Some(leader);
+                }
+                metrics.changed().await.ok()?;
+            }
+        }
+    }
+
     /// Returns the first of these voters that reports a healthy disk and has the leader's current
     /// log. Cancel safe.
     ///
@@ -46,11 +129,10 @@ impl Administrator {
             peer_address(&self.raft, id).ok_or_else(|| Ineligibility::Unreachable("it was removed".to_owned()))?;
         let forwarder = Forwarder { pool: &self.pool, to: id, address: &address, deadline: patience };
         let status = forwarder.status().await.map_err(|error| Ineligibility::Unreachable(error.reason()))?;
-        if status.disk_full {
-            return Err(Ineligibility::DiskFull);
-        }
-        if status.disk_stalled {
-            return Err(Ineligibility::DiskStalls);
+        match fit_to_lead(&status) {
+            // A member that lags may catch up in time.
+            Ok(()) | Err(Ineligibility::Lags { .. }) => {}
+            Err(why) => return Err(why),
         }
         let mut metrics = self.raft.data_metrics();
         let caught_up = async {

@@ -5,20 +5,18 @@
 //! connection stall instead of failing.
 
 use std::{
-    collections::VecDeque,
     pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::Poll,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt, stream::BoxStream};
 use openraft::raft::AppendEntriesRequest;
 use openraft_rt::AsyncRuntime;
-use parking_lot::Mutex;
 use prost::Message as _;
 use ringfence_proto::peer as pb;
 use tokio::time::Sleep;
@@ -26,7 +24,7 @@ use tonic::{Request, Status, transport::Channel};
 
 use super::{
     convert,
-    traffic::{Traffic, transfer_time},
+    traffic::{InFlight, Traffic},
 };
 use crate::{runtime::Runtime, storage::log_store::NEXT_ENTRY_PURGED, types::TypeConfig};
 
@@ -67,15 +65,16 @@ pub async fn open<S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    let in_flight = InFlight::default();
-    let sent = in_flight.clone();
+    let in_flight = traffic.begin(sender.to);
+    // The transport may keep the requests' stream after it has failed.
+    let sent = Arc::downgrade(&in_flight);
     let purged = Arc::new(AtomicBool::new(false));
     let requests = until_purged(requests, purged.clone());
     let messages = requests.fuse().map(move |request| {
         let message = convert::append_request_to(&request, Some(sender));
-        let bytes = message.encoded_len();
-        traffic.sends(bytes);
-        sent.add(bytes);
+        if let Some(sent) = sent.upgrade() {
+            sent.add(message.encoded_len());
+        }
         message
     });
     #[cfg(madsim)]
@@ -119,42 +118,9 @@ pub fn in_order<T: prost::Message + 'static>(
     Box::pin(passed.buffered(WINDOW).scan((), |(), message| std::future::ready(message)))
 }
 
-/// The unanswered requests, the oldest first.
-#[derive(Clone, Default)]
-struct InFlight {
-    requests: Arc<Mutex<VecDeque<Unanswered>>>,
-}
-
-struct Unanswered {
-    /// When the request was sent, or the one before it was answered.
-    since: Instant,
-    bytes: usize,
-}
-
-impl InFlight {
-    fn add(&self, bytes: usize) {
-        self.requests.lock().push_back(Unanswered { since: Instant::now(), bytes });
-    }
-
-    fn settle(&self) {
-        let mut requests = self.requests.lock();
-        requests.pop_front();
-        if let Some(next) = requests.front_mut() {
-            next.since = Instant::now();
-        }
-    }
-
-    fn is_overdue(&self, timeout: Duration) -> bool {
-        self.requests
-            .lock()
-            .front()
-            .is_some_and(|oldest| oldest.since.elapsed() >= timeout + transfer_time(oldest.bytes))
-    }
-}
-
 struct Answers {
     answers: BoxStream<'static, Result<pb::AppendResponse, Status>>,
-    in_flight: InFlight,
+    in_flight: Arc<InFlight>,
     /// Set if the request stream ended because it needed purged entries.
     purged: Arc<AtomicBool>,
     reply_timeout: Duration,

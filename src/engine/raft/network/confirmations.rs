@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use openraft::ServerState;
-use openraft_rt::AsyncRuntime;
+use openraft_rt::{AsyncRuntime, WatchReceiver};
 use ringfence_consensus::ReadIndexError;
 use ringfence_proto::peer::{self as pb, append_response::Result as Outcome};
 
@@ -30,6 +30,9 @@ pub struct Unconfirmed {
     members: Arc<StoredMembership>,
     /// Covers every write that was acknowledged by then, unless there was a newer leader.
     index: u64,
+    /// Whether that entry is committed. Otherwise a later leader may replace it by a shorter log,
+    /// and in an idle cluster no reader would ever reach the index.
+    is_committed: bool,
 }
 
 impl Unconfirmed {
@@ -46,7 +49,7 @@ impl Unconfirmed {
             // A new leader doesn't know how much of its log an earlier leader has committed.
             let own = state.local_committed().filter(|id| id.leader_id == vote.leader_id);
             let index = own.or(state.log_ids.last()).map_or(0, |id| id.index);
-            Ok(Self { vote, members: state.membership_state.effective().clone(), index })
+            Ok(Self { vote, members: state.membership_state.effective().clone(), index, is_committed: own.is_some() })
         });
         state.await.map_err(|_| ReadIndexError::Stopped)?
     }
@@ -60,14 +63,14 @@ impl Unconfirmed {
             ringfence_probes::plant!(AnyFollowerConfirms if follows => return Some(self.index));
             (follows || ringfence_probes::plant!(ReadersVoteNotCompared), with_earlier(confirming))
         };
-        (follows && self.is_majority(&confirming)).then_some(self.index)
+        (follows && self.is_committed && self.is_majority(&confirming)).then_some(self.index)
     }
 
-    /// Asks the other voters, and returns the read index once a majority confirms it. Cancel safe.
+    /// Asks the other voters, and returns once a majority confirms. Cancel safe.
     ///
     /// # Errors
     /// If no majority does within `timeout`.
-    pub async fn confirm(&self, pool: &Pool, timeout: Duration) -> Result<u64, ReadIndexError> {
+    pub async fn confirm(&self, pool: &Pool, timeout: Duration) -> Result<(), ReadIndexError> {
         let own = self.vote.leader_id.node_id;
         let mut answers: FuturesUnordered<_> =
             self.members.voter_ids().filter(|id| *id != own).map(|id| self.ask(pool, id)).collect();
@@ -76,9 +79,30 @@ impl Unconfirmed {
             while !self.is_majority(&confirming) {
                 confirming.extend(answers.next().await?);
             }
-            Some(self.index)
+            Some(())
         };
         Runtime::timeout(timeout, majority).await.ok().flatten().ok_or(ReadIndexError::NoQuorum)
+    }
+
+    /// Returns the read index once a majority confirms it. A new leader also waits for its first
+    /// commit, which covers all commits of earlier leaders. Cancel safe.
+    ///
+    /// # Errors
+    /// If no majority confirms within `timeout`, or this member stops leading.
+    pub async fn read_index(self, raft: &Raft, pool: &Pool, timeout: Duration) -> Result<u64, ReadIndexError> {
+        self.confirm(pool, timeout).await?;
+        if self.is_committed {
+            return Ok(self.index);
+        }
+        let mut metrics = raft.data_metrics();
+        loop {
+            drop(metrics.borrow_and_update());
+            match Self::take(raft).await? {
+                now if now.vote != self.vote => return Err(ReadIndexError::NoQuorum),
+                now if now.is_committed => return Ok(now.index),
+                _ => metrics.changed().await.map_err(|_| ReadIndexError::Stopped)?,
+            }
+        }
     }
 
     /// Returns the voter's id if it confirms.

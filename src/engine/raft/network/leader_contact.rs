@@ -3,7 +3,7 @@
 //! Raft reports the leader that is named in its stored vote. So a member that restarts alone, or
 //! whose leader died long ago, still reports that old leader. This module lets the rest of the
 //! server see a leader only while that leader's messages arrive.
-//! [`crate::leadership::leader_watch`] keeps the record up to date.
+//! [`crate::leadership::driver`] keeps the record up to date.
 
 use std::{
     collections::BTreeMap,
@@ -46,8 +46,6 @@ struct State {
     /// because a deposed leader may still be sending.
     recent: BTreeMap<u64, Instant>,
     isolation: Option<Isolation>,
-    /// The leader that last sent its status, and the last index of its log.
-    last_index: Option<(u64, u64)>,
 }
 
 impl LeaderContact {
@@ -62,17 +60,6 @@ impl LeaderContact {
         if is_new {
             self.inner.changed.notify_waiters();
         }
-    }
-
-    /// Records the last index of this leader's log.
-    pub fn note_last_index(&self, leader: u64, index: u64) {
-        self.inner.state.lock().last_index = Some((leader, index));
-    }
-
-    /// Returns the last index that the leader has reported, while that leader is usable.
-    pub fn leaders_last_index(&self) -> Option<u64> {
-        let (leader, index) = self.inner.state.lock().last_index?;
-        self.usable(Some(leader)).0.map(|_| index)
     }
 
     /// Forgets which leader was heard last.

@@ -3,10 +3,10 @@
 //!
 //! - [`append`] pipelines the replication stream.
 //! - [`snapshot`] sends a snapshot, and [`transfers`] tracks those in progress.
-//! - [`traffic`] gives large requests their time, and silences a leader that gives up.
+//! - [`traffic`] counts the bytes in flight, and silences a leader that gives up.
 //! - [`confirmations`] confirms with a majority that this member still leads.
 //! - [`forward`] sends the requests that don't come from openraft.
-//! - [`pool`] keeps the connections, and `survey` measures them.
+//! - [`pool`] keeps the connections.
 //! - [`ping`] tests whether large messages pass.
 //! - [`retry_limiter`] paces connection attempts, and [`trouble`] explains why they fail.
 //! - `link` implements links.
@@ -38,13 +38,10 @@ pub mod forward;
 pub mod leader_contact;
 #[cfg(not(madsim))]
 pub mod link;
-pub mod peers;
 pub mod ping;
 pub mod pool;
 pub mod retry_limiter;
 pub mod snapshot;
-#[cfg(not(madsim))]
-pub mod survey;
 pub mod traffic;
 pub mod transfers;
 pub mod trouble;

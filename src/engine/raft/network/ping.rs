@@ -15,6 +15,11 @@ const LARGE_BYTES: usize = 10_000;
 pub async fn ping(pool: &Pool, to: u64, address: &str, lane: Lane, bytes: usize) -> Result<(), Status> {
     let request = PingRequest { sender: Some(pool.sender(to)), padding: vec![0; bytes].into() };
     let mut client = pool.client(address, lane)?;
+    // The simulation tells large messages by their kind.
+    #[cfg(madsim)]
+    if bytes == 0 {
+        return ask!("forward", to, client.ping(request)).await.map(drop);
+    }
     ask!("ping", to, client.ping(request)).await.map(drop)
 }
 

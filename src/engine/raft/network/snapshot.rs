@@ -10,7 +10,10 @@ use ringfence_replica::blocking;
 use tokio::sync::Notify;
 use tonic::{Request, Status, transport::Channel};
 
-use crate::network::{SNAPSHOT_CHUNK_BYTES, traffic::transfer_time};
+use crate::network::{
+    SNAPSHOT_CHUNK_BYTES,
+    traffic::{Traffic, transfer_time},
+};
 use crate::{
     codec,
     runtime::{Runtime, bulky::Bulky},
@@ -31,11 +34,13 @@ pub async fn send_snapshot(
     header: pb::SnapshotStart,
     snapshots: Snapshots,
     file: Box<SnapshotFile>,
+    traffic: &Traffic,
 ) -> Result<Vote, Status> {
+    let target = header.sender.map_or(0, |sender| sender.to);
+    let (in_flight, buffered) = (traffic.begin(target), SNAPSHOT_CHUNKS_BUFFERED * SNAPSHOT_CHUNK_BYTES);
+    in_flight.add(usize::try_from(snapshots.disk_bytes()).map_or(buffered, |bytes| bytes.min(buffered)));
     let opened = blocking(move || snapshots.bytes(&file).map(|(input, bytes)| (Bulky::new(input), bytes))).await;
     let (input, bytes) = opened.and_then(|opened| opened).map_err(|error| Status::internal(error.to_string()))?;
-    #[cfg(madsim)]
-    let target = header.sender.map_or(0, |sender| sender.to);
     let start = pb::SnapshotStart { bytes, ..header };
     let start = pb::SnapshotChunk { chunk: Some(pb::snapshot_chunk::Chunk::Start(start)) };
     let chunks = futures::stream::unfold(Some(Input(input)), |input: Option<Input>| async move {
@@ -45,10 +50,16 @@ pub async fn send_snapshot(
     // If reading the file fails, the stream ends early, and the receiver refuses the incomplete
     // snapshot.
     let moved = Arc::new(Notify::new());
-    let taken = moved.clone();
-    let stream = futures::stream::once(async { start }).chain(chunks).inspect(move |_| taken.notify_one());
+    let (taken, sent) = (moved.clone(), Arc::downgrade(&in_flight));
+    let stream = futures::stream::once(async { start }).chain(chunks);
     #[cfg(madsim)]
-    let stream = crate::network::append::in_order("snapshot", target, stream);
+    let stream = super::append::in_order("snapshot", target, stream).enumerate().then(|(number, chunk)| {
+        futures::FutureExt::map(ringfence_probes::messages::wait_for_chunk(number), |()| chunk)
+    });
+    let stream = stream.inspect(move |chunk| {
+        taken.notify_one();
+        sent.upgrade().inspect(|sent| sent.advance(prost::Message::encoded_len(chunk)));
+    });
     let answer = while_progressing(&moved, client.install_snapshot(Request::new(stream))).await?.into_inner();
     codec::vote_from(answer.vote.as_ref()).map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,12 +1,16 @@
-//! The state that a leader's clients share with [`crate::leadership::abdication`].
+//! A leader's bytes in flight, by which the policy tells a slow member from a stuck one.
 
 use std::{
+    collections::{BTreeMap, VecDeque},
     sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        Arc, Weak,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
+use ringfence_proto::peer::Motive;
 
 /// The slowest link on which no transfer is abandoned: 0.5 Mbit/s. A sender can't see bytes arrive
 /// behind a proxy, so deadlines follow from sizes. The kernel ends a dead connection sooner.
@@ -20,28 +24,98 @@ pub fn transfer_time(bytes: usize) -> Duration {
 /// A leader's outgoing requests. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Traffic {
-    largest_bytes: Arc<AtomicUsize>,
-    is_muted: Arc<AtomicBool>,
+    inner: Arc<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    streams: Mutex<Vec<(u64, Weak<InFlight>)>>,
+    is_muted: AtomicBool,
+    motive: Mutex<Option<(u64, Motive)>>,
+}
+
+/// The bytes on their way to one member.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Sending {
+    /// The size of the largest unanswered request.
+    pub largest_bytes: usize,
+    /// The bytes of a snapshot that the transport has taken so far.
+    pub snapshot_bytes: u64,
 }
 
 impl Traffic {
-    /// Records a replication request's size.
-    pub fn sends(&self, bytes: usize) {
-        self.largest_bytes.fetch_max(bytes, Ordering::Relaxed);
+    /// Begins a stream or a call to this member. Its requests count until the result is dropped.
+    pub fn begin(&self, to: u64) -> Arc<InFlight> {
+        let (in_flight, mut streams) = (Arc::default(), self.inner.streams.lock());
+        streams.retain(|(_, stream)| stream.strong_count() > 0);
+        streams.push((to, Arc::downgrade(&in_flight)));
+        in_flight
     }
 
-    /// Returns the time that the largest request since the last call may take.
-    pub fn take_longest(&self) -> Duration {
-        transfer_time(self.largest_bytes.swap(0, Ordering::Relaxed))
+    /// Returns the bytes in flight, by member.
+    pub fn sending(&self) -> BTreeMap<u64, Sending> {
+        let mut all = BTreeMap::<u64, Sending>::new();
+        for (to, stream) in self.inner.streams.lock().iter().filter_map(|(to, it)| Some((*to, it.upgrade()?))) {
+            let sending = all.entry(to).or_default();
+            sending.largest_bytes =
+                stream.requests.lock().iter().fold(sending.largest_bytes, |most, it| most.max(it.1));
+            sending.snapshot_bytes += stream.snapshot_bytes.load(Ordering::Relaxed);
+        }
+        all
     }
 
     /// Stops or resumes heartbeats and new replication streams. Open streams go on.
     pub fn set_muted(&self, is_muted: bool) {
-        self.is_muted.store(is_muted, Ordering::Relaxed);
+        self.inner.is_muted.store(is_muted, Ordering::Relaxed);
     }
 
     /// Whether this leader lets the others hold an election.
     pub fn is_muted(&self) -> bool {
-        self.is_muted.load(Ordering::Relaxed)
+        self.inner.is_muted.load(Ordering::Relaxed)
+    }
+
+    /// Records the term in which this member gives up leading, and why.
+    pub fn set_motive(&self, motive: Option<(u64, Motive)>) {
+        *self.inner.motive.lock() = motive;
+    }
+
+    /// The last term in which this member gave up leading, and why.
+    pub fn motive(&self) -> Option<(u64, Motive)> {
+        *self.inner.motive.lock()
+    }
+}
+
+/// The unanswered requests of one stream or call.
+#[derive(Default)]
+pub struct InFlight {
+    /// For each request, the oldest first: when it was sent or the one before it was answered, and
+    /// its size.
+    requests: Mutex<VecDeque<(Instant, usize)>>,
+    snapshot_bytes: AtomicU64,
+}
+
+impl InFlight {
+    /// Records a request of this size.
+    pub fn add(&self, bytes: usize) {
+        self.requests.lock().push_back((Instant::now(), bytes));
+    }
+
+    /// Records that the transport has taken more bytes of a snapshot.
+    pub fn advance(&self, bytes: usize) {
+        self.snapshot_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Records the answer to the oldest request.
+    pub fn settle(&self) {
+        let mut requests = self.requests.lock();
+        requests.pop_front();
+        if let Some((since, _)) = requests.front_mut() {
+            *since = Instant::now();
+        }
+    }
+
+    /// Whether the oldest request has had `timeout`, and the time for its bytes.
+    pub fn is_overdue(&self, timeout: Duration) -> bool {
+        self.requests.lock().front().is_some_and(|(since, bytes)| since.elapsed() >= timeout + transfer_time(*bytes))
     }
 }

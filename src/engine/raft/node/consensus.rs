@@ -1,10 +1,6 @@
 //! Implements the service's `Consensus` and `Membership` interfaces for a node.
 
-use std::{
-    collections::BTreeMap,
-    future::Future,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, future::Future, time::Duration};
 
 use openraft::{
     ServerState,
@@ -16,10 +12,14 @@ use ringfence_consensus::{
     Proposed, ReadIndexError,
 };
 use ringfence_core::{Entry, Refusal, Reply, Request};
-use ringfence_proto::{peer::Report, v1};
+use ringfence_proto::{
+    peer::{Motive, Report},
+    v1,
+};
 
 use super::Node;
 use crate::{
+    admin::Administrator,
     handle::peer_address,
     membership::participation::Stage,
     network::{confirmations::Unconfirmed, forward::Forwarder, leader_contact::Isolation, traffic::transfer_time},
@@ -61,7 +61,8 @@ impl Consensus for Node {
         let confirmed = async {
             #[cfg(madsim)]
             ringfence_probes::plant!(OldAnswerConfirms => return administrator.openrafts_read_index().await);
-            Unconfirmed::take(&self.inner.raft).await?.confirm(&self.inner.pool, administrator.patience).await
+            let Administrator { raft, pool, patience, .. } = administrator;
+            Unconfirmed::take(raft).await?.read_index(raft, pool, *patience).await
         };
         let index = self.by_quorum(0, confirmed).await.ok_or(ReadIndexError::NoQuorum)??;
         self.inner.comparison.allows_read(index).await.then_some(index).ok_or(ReadIndexError::NoQuorum)
@@ -144,8 +145,10 @@ impl Consensus for Node {
 impl Membership for Node {
     fn status(&self) -> NodeStatus {
         let (alarms, leader) = (self.alarms(), self.leadership().leader);
-        let mut unreached = self.inner.peers.unreached();
-        unreached.retain(|id| self.address(*id).is_ok());
+        let (unreached, links) = {
+            let table = self.inner.eligibility.table().lock();
+            (table.unreached(), table.links())
+        };
         let (server, data) = (self.inner.raft.server_metrics(), self.inner.raft.data_metrics());
         let (server, data) = (server.borrow_watched(), data.borrow_watched());
         NodeStatus {
@@ -166,7 +169,7 @@ impl Membership for Node {
             alarms,
             removed: self.inner.heard.usable(leader).1 == Some(Isolation::Removed),
             unreached,
-            links: self.inner.peers.links(),
+            links,
             sync_us: self.inner.stall.sync_us(),
         }
     }
@@ -176,7 +179,7 @@ impl Membership for Node {
     }
 
     fn founders(&self) -> Vec<Member> {
-        self.inner.peers.founders().to_vec()
+        self.inner.meeting.founders().to_vec()
     }
 
     fn level(&self) -> u32 {
@@ -193,11 +196,17 @@ impl Membership for Node {
     }
 
     async fn forward_status(&self, to: u64, deadline: Duration) -> Result<v1::MemberStatus, ForwardError> {
-        let founder = self.inner.peers.founders().iter().find(|founder| founder.id == to);
+        let founder = self.inner.meeting.founders().iter().find(|founder| founder.id == to);
         let address = self.address(to).or_else(|error| founder.map(|it| it.peer_address.clone()).ok_or(error))?;
-        let status = self.forwarder(to, &address, deadline).status().await;
-        self.inner.peers.note(to, status.is_ok(), Instant::now());
-        status
+        self.forwarder(to, &address, deadline).status().await
+    }
+
+    fn peers(&self) -> BTreeMap<u64, Result<v1::MemberStatus, String>> {
+        self.inner.eligibility.table().lock().statuses()
+    }
+
+    fn gave_way(&self) -> Option<(u64, Motive)> {
+        self.inner.pool.traffic().motive()
     }
 
     async fn exchange(&self, to: u64, report: Report, deadline: Duration) -> Result<Report, ForwardError> {
@@ -224,7 +233,7 @@ impl Node {
         tokio::select! {
             biased;
             answered = Runtime::timeout(self.inner.settings.quorum_timeout + transfer_time(bytes), call) => answered.ok(),
-            () = self.inner.quorum.lost() => None,
+            () = self.inner.eligibility.cut_off() => None,
         }
     }
 

@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use ringfence_consensus::{AdminError, Alarm, Consensus as _, Forwards, Member};
 #[cfg(not(madsim))]
 use ringfence_listen::BetweenMembers;
+use ringfence_proto::peer::Motive;
 use ringfence_replica::{Replica, Stopping, blocking};
 
 use self::purging::{Retention, Upkeep};
@@ -23,15 +24,12 @@ use super::{
     alarms::Alarms,
     failure::{Ending, Failure, says_full},
     handle::Raft,
-    network::{leader_contact::LeaderContact, peers::Peers, pool::Pool},
+    network::{leader_contact::LeaderContact, pool::Pool},
     runtime::Runtime,
     types::{Addresses, TypeConfig},
 };
 use crate::{
-    leadership::{
-        abdication::Abdication, dead_leader::DeadLeaderDetector, eligibility::Eligibility, leader_watch::LeaderWatch,
-        quorum::Quorum,
-    },
+    leadership::{dead_leader::DeadLeaderDetector, driver::Driver, eligibility::Eligibility, timeouts::Timeouts},
     membership::{
         comparison::Comparison,
         foreign_history::ForeignHistory,
@@ -56,7 +54,7 @@ use crate::{
         growth::Growth,
         log_store::LogStore,
         snapshots::Snapshots,
-        stall::Stall,
+        stall::{LogPosition, Stall},
         state_machine::{StateMachine, checkpoints::Checkpoints},
     },
 };
@@ -78,7 +76,6 @@ struct Inner {
     snapshots: Snapshots,
     free_space: FreeSpace,
     stall: Stall,
-    quorum: Quorum,
     eligibility: Eligibility,
     participation: Participation,
     comparison: Comparison,
@@ -87,7 +84,6 @@ struct Inner {
     pool: Pool,
     administrator: Administrator,
     heard: LeaderContact,
-    peers: Peers,
     failure: Arc<Failure>,
     stopping: Stopping,
     serving: Mutex<Option<Serving>>,
@@ -112,7 +108,6 @@ impl Inner {
         let (settings, raft, stopping) = (&self.settings, || self.raft.clone(), || self.stopping.clone());
         Runtime::spawn(self.administrator.clone().finish_changes());
         Runtime::spawn(crate::admin::promotion::promote_restored(self.administrator.clone()));
-        Runtime::spawn(crate::leadership::preference::run(self.administrator.clone(), settings.leader_priority));
         let (administrator, silence) = (self.administrator.clone(), settings.silence_max());
         // A founder first learns its list of members, in `bootstrap`.
         if settings.joins {
@@ -126,24 +121,24 @@ impl Inner {
         let (log, snapshots, free_space) = (self.log.clone(), self.snapshots.clone(), self.free_space.clone());
         Runtime::spawn(Upkeep { growth, kept, raft: raft(), log, snapshots, transfers, free_space }.run(stopping()));
         if self.free_space.is_bounded() {
-            Runtime::spawn(self.free_space.clone().watch(self.eligibility.clone(), stopping()));
+            Runtime::spawn(self.free_space.clone().watch(stopping()));
         }
-        Runtime::spawn(self.quorum.clone().watch(raft(), self.pool.clone(), settings.silence_max(), stopping()));
-        let (pool, heard, peers) = (self.pool.clone(), self.heard.clone(), self.peers.clone());
-        Runtime::spawn(LeaderWatch { raft: raft(), pool, heard, peers, silence }.run(stopping()));
-        let (pool, quorum) = (self.pool.clone(), self.quorum.clone());
-        Runtime::spawn(Abdication { raft: raft(), pool, quorum, timeout: silence }.run(stopping()));
-        let alarms = self.founding_check.alarms.clone();
-        Runtime::spawn(crate::leadership::standstill::watch(
-            self.eligibility.clone(),
-            self.heard.clone(),
-            alarms,
-            stopping(),
-        ));
-        #[cfg(not(madsim))]
-        Runtime::spawn(crate::network::survey::run(raft(), self.pool.clone(), self.peers.clone(), stopping()));
-        let stalls_after = Duration::from_millis(settings.election_timeout_ms_min);
-        Runtime::spawn(self.stall.clone().watch(stalls_after, self.eligibility.clone(), stopping()));
+        let driver = Driver {
+            administrator: self.administrator.clone(),
+            eligibility: self.eligibility.clone(),
+            heard: self.heard.clone(),
+            alarms: self.founding_check.alarms.clone(),
+            timeouts: Timeouts::new(silence),
+            priority: settings.leader_priority,
+        };
+        Runtime::spawn(driver.run());
+        let (stalls_after, data) = (Duration::from_millis(settings.election_timeout_ms_min), self.raft.data_metrics());
+        let log_position = move || {
+            let data = data.borrow_watched();
+            let [last, applied] = [data.last_log, data.last_applied].map(|id| id.map_or(0, |id| id.index));
+            LogPosition { last, applied }
+        };
+        Runtime::spawn(self.stall.clone().watch(stalls_after, log_position, stopping()));
         let (founding_check, comparison, heard) =
             (self.founding_check.clone(), self.comparison.clone(), self.heard.clone());
         Runtime::spawn(self.comparison.clone().run(move || {
@@ -219,9 +214,8 @@ impl Node {
             patience,
             stopping: stopping.clone(),
         };
-        let (heard, quorum) = (LeaderContact::default(), Quorum::default());
-        let (free_space, stall) = (disk.free_space.clone(), disk.stall.clone());
-        let eligibility = Eligibility::new(administrator.clone(), free_space, stall, quorum.clone(), heard.clone());
+        let heard = LeaderContact::default();
+        let eligibility = Eligibility::new(raft.clone(), disk.free_space.clone(), disk.stall.clone(), heard.clone());
         let dead_leader = DeadLeaderDetector::new(pool.clone(), eligibility.clone(), stopping.clone());
         let admission = Admission {
             foreign_history: ForeignHistory::default(),
@@ -241,9 +235,8 @@ impl Node {
             without: settings.found_without.clone(),
         };
         let sharing = Sharing { administrator: administrator.clone(), admission: admission.clone() };
-        let (peers, listens) = (Peers::default(), settings.listens_before_founding);
-        let meeting =
-            Meeting::new(administrator.clone(), admission.clone(), eligibility.clone(), peers.clone(), listens);
+        let listens = settings.listens_before_founding;
+        let meeting = Meeting::new(administrator.clone(), admission.clone(), eligibility.clone(), listens);
         let service = PeerService {
             meeting: meeting.clone(),
             admission,
@@ -270,7 +263,6 @@ impl Node {
             snapshots: disk.snapshots,
             free_space: disk.free_space,
             stall: disk.stall,
-            quorum,
             eligibility,
             participation,
             comparison,
@@ -279,7 +271,6 @@ impl Node {
             pool,
             administrator,
             heard,
-            peers,
             failure,
             stopping,
             serving: Mutex::new(Some(serving)),
@@ -314,7 +305,7 @@ impl Node {
             return Err(BootstrapError::Stopped);
         }
         *self.inner.founding_check.founders.lock() = nodes.keys().copied().collect();
-        self.inner.peers.set_founders(members);
+        self.inner.meeting.set_founders(members);
         let founder = Founder {
             raft: self.inner.raft.clone(),
             pool: self.inner.pool.clone(),
@@ -370,7 +361,7 @@ impl Node {
         }
         let timeout = self.inner.settings.handover_timeout;
         let handed_over = async {
-            match self.inner.administrator.give_away(timeout).await {
+            match self.inner.administrator.give_away(timeout, Motive::Stopping).await {
                 Ok(()) => drop(self.inner.administrator.led_by_another(self.inner.settings.id).await),
                 Err(why) if why.is_empty() => {}
                 Err(why) => tracing::warn!(why = %AdminError::CannotLead(why), "leadership isn't handed over"),

@@ -205,7 +205,7 @@ impl Link {
         } else {
             let (sender, client) = (self.sender(), pool.client(&self.address, Lane::Bulk)?);
             let header = pb::SnapshotStart { sender, vote: Some(codec::vote_to(&vote)), ..Default::default() };
-            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot).await?
+            send_snapshot(client, header, snapshots.clone(), snapshot.snapshot, pool.traffic()).await?
         };
         if answer == vote {
             transfer.installed(vote);
@@ -263,14 +263,14 @@ impl Link {
         });
         let granted = async {
             match self.ask_vote(rpc, option, true).await {
-                Ok(answer) if answer.vote_granted => Ok(answer),
+                Ok(answer) if answer.vote_granted => Ok((answer, Instant::now())),
                 refusal => Err(refusal),
             }
         };
         match try_join(granted, passed.map(Ok)).await {
-            Ok((answer, Ok(()))) => Ok(answer),
+            Ok(((answer, granted), _)) if granted.elapsed() < option.soft_ttl() => Ok(answer),
             // The voter may follow a new leader by now.
-            Ok((_, Err(_))) => self.ask_vote(rpc, option, true).await,
+            Ok(_) => self.ask_vote(rpc, option, true).await,
             Err(refusal) => refusal,
         }
     }

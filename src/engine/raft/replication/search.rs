@@ -63,7 +63,8 @@ impl Forwarder<'_> {
     async fn append(&self, request: &Request) -> Answer {
         let message = convert::append_request_to(request, Some(self.pool.sender(self.to)));
         let bytes = message.encoded_len();
-        self.pool.traffic().sends(bytes);
+        let in_flight = self.pool.traffic().begin(self.to);
+        in_flight.add(bytes);
         let mut client = self.pool.call_client(self.address, Lane::Forward)?;
         let call = ask!("stream", self.to, client.append(message));
         let answer = Runtime::timeout(self.deadline + transfer_time(bytes), call).await;

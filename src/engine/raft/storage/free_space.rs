@@ -51,16 +51,6 @@ struct Inner {
     changed: Notify,
 }
 
-/// Callbacks through which the member reacts to changes of the free space.
-pub trait SpaceObserver {
-    /// Called when the free space falls below the reserve.
-    fn filled(&self);
-    /// Called after each check that finds the disk full.
-    fn remains_full(&self);
-    /// Called when the disk has space again.
-    fn freed(&self) -> impl Future<Output = ()> + Send;
-}
-
 /// A change that a check detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Transition {
@@ -188,8 +178,8 @@ impl FreeSpace {
         Some(if full { Transition::Full } else { Transition::Freed })
     }
 
-    /// Monitors free space and notifies the observer, until the node stops.
-    pub async fn watch(self, observer: impl SpaceObserver, stopping: Stopping) {
+    /// Monitors free space until the node stops.
+    pub async fn watch(self, stopping: Stopping) {
         let reserve = self.inner.reserve;
         let mut transition = self.is_full().then_some(Transition::Full);
         loop {
@@ -200,7 +190,6 @@ impl FreeSpace {
                         "the disk is full, because it has no free inodes (see df -i): this node refuses entries and \
                          gives up leadership until files are deleted"
                     );
-                    observer.filled();
                 }
                 Some(Transition::Full) => {
                     tracing::error!(
@@ -208,16 +197,9 @@ impl FreeSpace {
                         reserve,
                         "the disk is full: this node refuses entries and gives up leadership until space is freed"
                     );
-                    observer.filled();
                 }
-                Some(Transition::Freed) => {
-                    tracing::info!(free, "the disk has free space again");
-                    observer.freed().await;
-                }
+                Some(Transition::Freed) => tracing::info!(free, "the disk has free space again"),
                 None => {}
-            }
-            if self.is_full() {
-                observer.remains_full();
             }
             tokio::select! {
                 biased;

@@ -36,9 +36,6 @@ const QUICK_CHECKS: u32 = CHECKS / 2;
 /// takes four times the stall limit, which is about as long as two elections. The wait keeps a node
 /// with a flaky disk from standing in every election.
 const STEADY_CHECKS: u32 = 4 * CHECKS;
-/// How often, between two checks, a stalled leader tests whether it can give up leadership. Clients
-/// are waiting for the new leader, so this test runs more often than the disk check.
-const POLLS_PER_CHECK: u32 = 10;
 
 /// Tracks whether a node's disk completes the log's writes. Clones share their state.
 #[derive(Clone, Default)]
@@ -82,18 +79,6 @@ pub struct LogPosition {
     pub applied: u64,
 }
 
-/// Callbacks through which the member reacts to a stalled disk.
-pub trait StallObserver {
-    /// Returns the member's last log index and last applied index.
-    fn log_position(&self) -> LogPosition;
-    /// Called when the disk stalls.
-    fn stalled(&self);
-    /// Called repeatedly while this member should hand leadership to another member.
-    fn step_aside(&self);
-    /// Called when the disk has been quick for long enough.
-    fn recovered(&self);
-}
-
 /// The results of the checks so far.
 #[derive(Debug, Default)]
 struct Checks {
@@ -119,13 +104,6 @@ pub struct Waiting<'a>(&'a Stall);
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.inner.waiting.fetch_sub(1, Ordering::SeqCst);
-    }
-}
-
-impl LogPosition {
-    /// Whether all entries in the log are applied.
-    pub fn is_settled(self) -> bool {
-        self.applied >= self.last
     }
 }
 
@@ -200,8 +178,8 @@ impl Stall {
         self.inner.unsteady.load(Ordering::Acquire)
     }
 
-    /// Returns a future that resolves when [`Stall::is_stalled`] or [`Stall::is_aside`] may have
-    /// changed. Create it before reading the state, so that no change is missed. Cancel safe.
+    /// Returns a future that resolves when the disk's state may have changed. Create it before
+    /// reading the state, so that no change is missed. Cancel safe.
     pub fn changed(&self) -> tokio::sync::futures::Notified<'_> {
         self.inner.changed.notified()
     }
@@ -229,7 +207,10 @@ impl Stall {
         let was_unsteady = self.inner.unsteady.swap(unsteady, Ordering::AcqRel);
         let aside = stalled && checks.others_commit;
         let was_aside = self.inner.aside.swap(aside, Ordering::AcqRel);
-        if self.inner.stalled.swap(stalled, Ordering::SeqCst) != stalled || was_aside != aside {
+        if self.inner.stalled.swap(stalled, Ordering::SeqCst) != stalled
+            || was_aside != aside
+            || was_unsteady != unsteady
+        {
             self.inner.changed.notify_waiters();
         }
         match (was_unsteady, unsteady) {
@@ -239,27 +220,16 @@ impl Stall {
         }
     }
 
-    /// Monitors the disk and notifies the observer, until the node stops. `limit` is how long a
-    /// batch may take.
+    /// Monitors the disk until the node stops. `limit` is how long a batch may take.
     ///
     /// The limit is the shortest election timeout. A candidate waits that long for a vote, which
     /// needs a sync, so a node with a slower disk can't take part in elections. A stall below the
     /// limit is better waited out, because a leader change would take about as long.
-    pub async fn watch(self, limit: Duration, observer: impl StallObserver, stopping: Stopping) {
+    pub async fn watch(self, limit: Duration, log_position: impl Fn() -> LogPosition, stopping: Stopping) {
         let pause = limit / CHECKS;
         let mut checks = Checks::default();
-        loop {
-            let parts = if self.is_aside() { POLLS_PER_CHECK } else { 1 };
-            for _ in 0..parts {
-                let Some(()) = stopping.run(Runtime::sleep(pause / parts)).await else { return };
-                // Give up leadership only once all entries are applied. That way all waiting
-                // callers get their answers before raft blocks on saving the next vote. This node
-                // has already stopped proposing new entries.
-                if self.is_aside() && observer.log_position().is_settled() {
-                    observer.step_aside();
-                }
-            }
-            let transition = self.check(&mut checks, observer.log_position());
+        while stopping.run(Runtime::sleep(pause)).await.is_some() {
+            let transition = self.check(&mut checks, log_position());
             let ms = |checks: u32| u64::try_from((pause * checks).as_millis()).unwrap_or(u64::MAX);
             match transition {
                 Some(Transition::Stalled) => {
@@ -268,12 +238,10 @@ impl Stall {
                         others_go_on = checks.others_commit,
                         "the disk stalls: a write to the log hangs. This node doesn't stand for election until the disk is fast again, and doesn't lead while the other members commit; check the disk, and what else uses it"
                     );
-                    observer.stalled();
                 }
                 Some(Transition::Steady) => {
                     let longest_ms = ms(std::mem::take(&mut checks.longest));
                     tracing::info!(longest_ms, "the disk doesn't stall any more");
-                    observer.recovered();
                 }
                 None if !self.is_unsteady() => checks.longest = 0,
                 None => {}

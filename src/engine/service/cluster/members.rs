@@ -85,12 +85,21 @@ impl Members {
         self.ask_others(self.node.members())
     }
 
+    /// Returns the members' statuses from the table of peers, without asking. Leaves out a member
+    /// that is being asked for the first time.
+    pub fn recent_statuses(&self) -> Vec<v1::MemberStatus> {
+        let mut peers = self.node.peers();
+        let recent = |other: Member| peers.remove(&other.id).map(|answer| status_of(other, answer));
+        self.node.members().into_iter().filter_map(recent).chain([self.own_status()]).collect()
+    }
+
     /// Returns all members' statuses, sorted by id. A member with an empty disk has no list of
     /// members, so it asks the founding members in its settings instead.
     pub async fn statuses(&self) -> Vec<v1::MemberStatus> {
-        let members = self.node.members();
+        // Take this member's first, or it would seem ahead by the wait for a silent member.
+        let (own, members) = (self.own_status(), self.node.members());
         let mut statuses = self.ask_others(if members.is_empty() { self.node.founders() } else { members }).await;
-        statuses.push(self.own_status());
+        statuses.push(own);
         statuses.sort_by_key(id_of);
         statuses
     }
@@ -104,13 +113,7 @@ impl Members {
 
     async fn ask(&self, other: Member) -> v1::MemberStatus {
         let answer = self.node.forward_status(other.id, STATUS_TIMEOUT).await;
-        let error = match answer {
-            Ok(status) => {
-                return v1::MemberStatus { member: Some(member(other)), ..status };
-            }
-            Err(error) => error.to_string(),
-        };
-        v1::MemberStatus { member: Some(member(other)), error, ..v1::MemberStatus::default() }
+        status_of(other, answer.map_err(|error| error.to_string()))
     }
 
     /// Checks that the service's caller may change the membership.
@@ -163,4 +166,9 @@ impl Members {
             let _ = timeout(ADMIN_PAUSE, self.node.leadership_changed(&seen)).await;
         }
     }
+}
+
+fn status_of(other: Member, answer: Result<v1::MemberStatus, String>) -> v1::MemberStatus {
+    let status = answer.unwrap_or_else(|error| v1::MemberStatus { error, ..v1::MemberStatus::default() });
+    v1::MemberStatus { member: Some(member(other)), ..status }
 }

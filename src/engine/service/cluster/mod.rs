@@ -5,8 +5,6 @@ pub mod alarms;
 mod level_tests;
 pub mod levels;
 pub mod members;
-#[cfg(not(madsim))]
-pub(crate) mod reachability;
 pub mod readiness;
 pub mod rescue;
 pub mod status;

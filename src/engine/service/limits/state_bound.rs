@@ -2,23 +2,21 @@
 //!
 //! Every member holds the whole state, so one runaway writer could exhaust every member's memory.
 //! Each member takes its own limit from its configuration or derives it from its memory size, and
-//! polls the other members for their limits. The leader refuses writes that would grow the state
+//! finds the others' limits in their statuses. The leader refuses writes that would grow the state
 //! beyond the lowest limit; see `proposer/quota.rs`. For a member that is down, its last known
 //! limit is used. A member that runs an older version reports no limit, and is ignored.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::RwLock;
 use ringfence_consensus::Membership;
 use ringfence_replica::Stopping;
 use tokio::time::sleep;
 
 use super::memory;
-use crate::limits::STATUS_TIMEOUT;
 
-/// The interval between polls of the other members.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+/// The interval between two looks at the table of peers.
+const READ_EVERY: Duration = Duration::from_secs(1);
 /// The memory that a server needs beside its state: connections, requests, answers.
 const SERVER_BYTES: u64 = 1 << 30;
 /// The number of copies of the state that may be in memory at once: a member keeps its current
@@ -73,38 +71,30 @@ impl StateBound {
         limits.iter().map(|(member, bytes)| Bound { bytes: *bytes, member: *member }).min_by_key(|bound| bound.bytes)
     }
 
-    /// Asks the other members for their limits, until the server stops.
+    /// Follows the other members' limits until the server stops.
     pub async fn follow(self, node: Arc<dyn Membership>, stopping: Stopping) {
-        // A member without a limit of its own doesn't poll. In the simulation, members have no
-        // limit by default.
+        // A member without a limit of its own ignores the others'. In the simulation, members have
+        // no limit by default.
         if self.own.is_none() {
             return;
         }
         let mut logged = None;
         loop {
-            self.ask(&*node).await;
+            self.read(&*node);
             let now = self.now();
             if let Some(Bound { bytes, member }) = now.filter(|_| now != logged) {
                 tracing::info!(bytes, member, "the state's memory limit, and the member that sets it");
             }
             logged = now;
-            let Some(()) = stopping.run(sleep(ASK_EVERY)).await else { return };
+            let Some(()) = stopping.run(sleep(READ_EVERY)).await else { return };
         }
     }
 
-    async fn ask(&self, node: &dyn Membership) {
+    fn read(&self, node: &dyn Membership) {
         let own = self.own.map(|(id, _)| id);
         let members: Vec<u64> = node.members().into_iter().map(|member| member.id).collect();
-        let others = members.clone().into_iter().filter(|id| Some(*id) != own);
-        let mut answers: FuturesUnordered<_> =
-            others.map(|id| async move { (id, node.forward_status(id, STATUS_TIMEOUT).await) }).collect();
-        while let Some((id, answer)) = answers.next().await {
-            if let Ok(status) = answer
-                && status.state_bytes_limit > 0
-            {
-                self.limits.write().insert(id, status.state_bytes_limit);
-            }
-        }
+        let limits = node.peers().into_iter().filter_map(|(id, status)| Some((id, status.ok()?.state_bytes_limit)));
+        self.limits.write().extend(limits.filter(|(_, limit)| *limit > 0));
         // Forget the limits of removed members.
         self.limits.write().retain(|id, _| Some(*id) == own || members.contains(id));
     }

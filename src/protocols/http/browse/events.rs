@@ -89,6 +89,7 @@ fn of_leader(takeover: &Takeover) -> RecentEvent {
         (TakeoverReason::Reelected, _) => " again".to_owned(),
         (TakeoverReason::Start | TakeoverReason::Unknown, _) => String::new(),
     };
+    let rest = super::timeline::gave_way(takeover).map_or(rest, |motive| format!(". Node {motive}"));
     let text = format!("Node {leader} leads{rest}");
     RecentEvent { wall_ms, kind: "leader", text, node: Some(leader), ..RecentEvent::default() }
 }

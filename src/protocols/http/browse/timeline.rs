@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use ringfence_proto::peer::{Takeover, TakeoverReason};
+use ringfence_consensus::explain;
+use ringfence_proto::peer::{Motive, Takeover, TakeoverReason};
 use ringfence_service::{
     history::{Load, MemberRecord, MemberState, Roster},
     proposer::wall_ms,
@@ -140,12 +141,24 @@ fn leaders(roster: &Roster) -> Vec<LeaderChange> {
 
 fn reason(takeover: &Takeover) -> (&'static str, String) {
     let previous = takeover.previous;
-    match takeover.reason() {
+    let (reason, why) = match takeover.reason() {
         TakeoverReason::Start => ("start", "the cluster started".to_owned()),
         TakeoverReason::Handover => ("handover", format!("node {previous} handed over")),
         TakeoverReason::Shutdown => ("shutdown", format!("node {previous} was shut down")),
         TakeoverReason::Lost => ("lost", format!("node {previous} stopped answering")),
         TakeoverReason::Reelected => ("reelected", format!("node {previous} was elected again")),
         TakeoverReason::Unknown => ("unknown", "not recorded".to_owned()),
-    }
+    };
+    (reason, gave_way(takeover).map_or(why, |motive| format!("node {motive}")))
+}
+
+/// Names the previous leader and its motive, if it has told one that says more than the reason.
+pub fn gave_way(takeover: &Takeover) -> Option<String> {
+    let verb = match takeover.motive() {
+        _ if takeover.previous == 0 || takeover.previous == takeover.leader => return None,
+        Motive::Unknown | Motive::Stopping => return None,
+        Motive::NoMajority | Motive::NoCommits => "gave way",
+        _ => "handed over",
+    };
+    Some(format!("{} {verb}: {}", takeover.previous, explain(takeover.motive())))
 }

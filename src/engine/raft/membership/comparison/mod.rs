@@ -166,7 +166,7 @@ impl Comparison {
         }
         let confirmed =
             async { Unconfirmed::take(raft).await?.confirm(&self.inner.administrator.pool, ANSWER_TIMEOUT).await };
-        if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(_))) {
+        if !matches!(Runtime::timeout(ANSWER_TIMEOUT, confirmed).await, Ok(Ok(()))) {
             return false;
         }
         // Ask raft directly, because the metrics may lag behind the log.
@@ -312,7 +312,9 @@ impl Comparison {
         alarms.raise(*node, alarm.clone());
         alarms.clear(AlarmKind::Differs, *node);
         if administrator.expect_leader().is_ok() {
-            let _ = Runtime::timeout(HANDOVER_TIMEOUT, administrator.give_away(HANDOVER_TIMEOUT)).await;
+            let _ =
+                Runtime::timeout(HANDOVER_TIMEOUT, administrator.give_away(HANDOVER_TIMEOUT, pb::Motive::Quarantined))
+                    .await;
         }
         if let Err(error) = participation.quarantine(alarm.since).await {
             tracing::error!(%error, "the quarantine can't be stored; the member compares its state again after a restart");

@@ -6,13 +6,14 @@
 use std::{
     collections::BTreeMap,
     io,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
 use futures::future::join_all;
 use openraft_rt::AsyncRuntime;
 use parking_lot::Mutex;
+use ringfence_consensus::Member;
 use ringfence_proto::{peer::Standing, storage::Origin};
 
 use super::choice::{self, Next};
@@ -21,7 +22,7 @@ use crate::{
     alarms::named,
     leadership::eligibility::Eligibility,
     membership::{participation::Stage, sender_check::Admission},
-    network::{forward::Forwarder, peers::Peers},
+    network::forward::Forwarder,
     runtime::Runtime,
     storage::identity::random_id,
 };
@@ -38,7 +39,8 @@ pub struct Meeting {
     administrator: Administrator,
     admission: Admission,
     eligibility: Eligibility,
-    peers: Peers,
+    /// The initial members from the settings. A member with an empty disk knows only these.
+    founders: Arc<OnceLock<Vec<Member>>>,
     /// How long this member waits for silent members before it founds the cluster.
     listens: Duration,
     known: Arc<Mutex<Known>>,
@@ -57,10 +59,19 @@ impl Meeting {
         administrator: Administrator,
         admission: Admission,
         eligibility: Eligibility,
-        peers: Peers,
         listens: Duration,
     ) -> Self {
-        Self { administrator, admission, eligibility, peers, listens, known: Arc::default() }
+        Self { administrator, admission, eligibility, founders: Arc::default(), listens, known: Arc::default() }
+    }
+
+    /// Stores the initial members from the settings.
+    pub fn set_founders(&self, founders: Vec<Member>) {
+        let _ = self.founders.set(founders);
+    }
+
+    /// The initial members from the settings.
+    pub fn founders(&self) -> &[Member] {
+        self.founders.get().map_or(&[], Vec::as_slice)
     }
 
     /// Notes a caller's standing, and returns this member's.
@@ -104,7 +115,7 @@ impl Meeting {
 
     /// The peer addresses of the other members that the restore or the configuration lists.
     fn others(&self) -> BTreeMap<u64, String> {
-        let listed = self.administrator.members().into_iter().chain(self.peers.founders().iter().cloned());
+        let listed = self.administrator.members().into_iter().chain(self.founders().iter().cloned());
         listed
             .filter(|member| member.id != self.admission.node)
             .map(|member| (member.id, member.peer_address))

@@ -23,7 +23,6 @@ use crate::{
     calls::service::Callers,
     cluster::{
         members::Members,
-        reachability::Handover,
         status::{Account, id_of},
     },
     limits::STATUS_TIMEOUT,
@@ -54,7 +53,6 @@ pub async fn record(history: Arc<History>, account: Account, data_dir: Option<Pa
         syncs: BTreeMap::new(),
         revision: None,
         was_caught_up: false,
-        handover: Handover::default(),
     };
     let takeovers = record_takeovers(&history, &*account.node);
     stopping
@@ -106,11 +104,16 @@ async fn measure_disk(history: &History, data_dir: Option<PathBuf>) {
 /// member's reports.
 async fn record_takeovers(history: &History, node: &dyn Membership) {
     let (mut seen, mut led_until, own_id) = (node.leadership(), None::<Instant>, node.status().id);
+    let mut logged = None;
     loop {
         if seen.is_me {
             let led = led_until.map(|until| (own_id, until.elapsed()));
             let previous = node.leader_heard().into_iter().chain(led).min_by_key(|(_, silence)| *silence);
             let ((reason, pause), elected) = (cause(history, own_id, seen.term, previous), Instant::now());
+            if logged.replace(seen.term) != Some(seen.term) {
+                let (term, previous) = (seen.term, previous.map(|(id, _)| id));
+                tracing::info!(term, previous, "this member takes over as leader: {}", in_words(reason));
+            }
             // Writes resume once a quorum has answered the new leader.
             let has_quorum = pause.is_some() && node.read_index().await.is_ok();
             history.roster.lock().took_over(Takeover {
@@ -120,6 +123,7 @@ async fn record_takeovers(history: &History, node: &dyn Membership) {
                 wall_ms: wall_ms(),
                 reason: reason.into(),
                 pause_ms: pause.filter(|_| has_quorum).map(|pause| (pause + elected.elapsed()).as_millis() as u64),
+                ..Takeover::default()
             });
         }
         let next = node.leadership_changed(&seen).await;
@@ -150,6 +154,17 @@ fn cause(
     (reason, Some(handover.map_or(silence, |(_, began)| began.elapsed())))
 }
 
+fn in_words(reason: TakeoverReason) -> &'static str {
+    match reason {
+        TakeoverReason::Start => "the cluster starts",
+        TakeoverReason::Unknown => "it has heard no leader since its start",
+        TakeoverReason::Handover => "the previous leader handed over",
+        TakeoverReason::Shutdown => "the previous leader was shut down",
+        TakeoverReason::Lost => "the previous leader's messages stopped",
+        TakeoverReason::Reelected => "it was elected again",
+    }
+}
+
 /// Polls the members, and aggregates their counters into load samples.
 struct Recorder {
     history: Arc<History>,
@@ -163,7 +178,6 @@ struct Recorder {
     /// The leader's revision at the last poll.
     revision: Option<u64>,
     was_caught_up: bool,
-    handover: Handover,
 }
 
 impl Recorder {
@@ -185,10 +199,8 @@ impl Recorder {
 
     async fn poll(&mut self) {
         let (members, wall_ms) = (Members::new(self.account.clone()), wall_ms());
-        let reports = exchange(&self.history, &*self.account.node, STATUS_TIMEOUT);
-        let (mut statuses, reports) = tokio::join!(members.other_statuses(), reports);
-        statuses.push(members.own_status());
-        self.handover.review(&self.account.node, &statuses);
+        let reports = exchange(&self.history, &*self.account.node, STATUS_TIMEOUT).await;
+        let (statuses, own) = (members.recent_statuses(), self.account.node.status().id);
         let leader = statuses.iter().filter(|status| status.leader == id_of(status)).max_by_key(|status| status.term);
         self.count(leader.filter(|leader| leader.caught_up()).map(|leader| leader.revision), &reports);
 
@@ -197,11 +209,19 @@ impl Recorder {
             // Record the takeover here, because leaders that run an older version don't report it.
             roster.took_over(Takeover { term: leader.term, leader: leader.leader, wall_ms, ..Takeover::default() });
         }
-        roster.list(wall_ms, &statuses.iter().map(id_of).collect::<Vec<_>>(), self.was_caught_up);
-        self.was_caught_up = self.account.readiness.is_caught_up() && statuses.len() == members.all().len();
+        if let Some((term, motive)) = self.account.node.gave_way() {
+            roster.gave_way(term, motive);
+        }
+        let listed: Vec<_> = members.all().iter().map(|member| member.id).collect();
+        roster.list(wall_ms, &listed.iter().copied().chain([own]).collect::<Vec<_>>(), self.was_caught_up);
+        self.was_caught_up = self.account.readiness.is_caught_up() && listed.contains(&own);
         for status in statuses {
             let id = id_of(&status);
-            roster.observe(wall_ms, id, status, reports.get(&id));
+            // The status of a member that has just restarted may still be its former process's.
+            let processes = self.reports.get(&id).zip(reports.get(&id));
+            if processes.is_none_or(|(before, now)| before.started_wall_ms == now.started_wall_ms) {
+                roster.observe(wall_ms, id, status, reports.get(&id));
+            }
         }
         self.reports = reports;
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ringfence_proto::{
-    peer::{Report, Takeover, TakeoverReason},
+    peer::{Motive, Report, Takeover, TakeoverReason},
     v1::MemberStatus,
 };
 
@@ -192,13 +192,22 @@ impl Roster {
         }
     }
 
+    /// Adds this member's motive to the change of leader that ended its `term`.
+    pub(super) fn gave_way(&mut self, term: u64, motive: Motive) {
+        if let Some((_, next)) = self.takeovers.range_mut(term.saturating_add(1)..).next() {
+            next.set_motive(motive);
+        }
+    }
+
     /// Adds a change of leader. If the term already has a record without a reason, a record with a
     /// reason replaces it.
     pub(super) fn took_over(&mut self, takeover: Takeover) {
         let known = self.takeovers.entry(takeover.term).or_insert(takeover);
+        let motive = known.motive.max(takeover.motive);
         if known.reason() == TakeoverReason::Unknown && takeover.reason() != TakeoverReason::Unknown {
             *known = takeover;
         }
+        known.motive = motive;
         if self.takeovers.len() > TAKEOVERS_MAX {
             self.takeovers.pop_first();
         }

@@ -1,0 +1,77 @@
+//! Decides everything about this member's leadership, from its own state and the table of peers.
+//!
+//! [`Policy::step`] is pure: it reads no clock, sends nothing, and waits for nothing. It asks three
+//! questions, each in a file of its own:
+//!
+//! - [`leading`]: does a majority answer this leader, and should the leader fall silent?
+//! - [`handover`]: should another voter lead instead?
+//! - [`following`]: is this follower cut off, or does it merely wait for an election?
+
+mod following;
+mod handover;
+mod leading;
+mod step;
+#[cfg(all(test, not(madsim)))]
+mod tests;
+
+use std::time::{Duration, Instant};
+
+pub use self::step::{Contact, Decisions, Disk, Own, fit_to_lead};
+use self::{following::Following, handover::Handover, leading::Leading, step::Step};
+use super::{table::Table, timeouts::Timeouts};
+
+/// The memory that the policy keeps between steps.
+pub struct Policy {
+    timeouts: Timeouts,
+    stepped: Instant,
+    leading: Leading,
+    handover: Handover,
+    following: Following,
+    /// The last applied entry, and the time for which later ones have waited.
+    applied: (u64, Duration),
+    standstill: Option<(u64, u64)>,
+}
+
+impl Policy {
+    /// Creates the policy of a member that starts now.
+    pub fn new(now: Instant, timeouts: Timeouts) -> Self {
+        Self {
+            timeouts,
+            stepped: now,
+            leading: Leading::default(),
+            handover: Handover::default(),
+            following: Following::new(now, &timeouts),
+            applied: (0, Duration::ZERO),
+            standstill: None,
+        }
+    }
+
+    /// Takes the next decisions. Call it after each change of its inputs, and at least every tick.
+    pub fn step(&mut self, now: Instant, own: &Own, table: &Table) -> Decisions {
+        let timeouts = self.timeouts;
+        let elapsed = (now - std::mem::replace(&mut self.stepped, now)).min(timeouts.tick * 2);
+        let (step, mut decisions) = (Step { now, elapsed, own, table, timeouts: &timeouts }, Decisions::default());
+        self.leading.step(&step, &mut decisions);
+        self.handover.step(&step, &mut decisions);
+        let leaders_last = self.following.step(&step, &mut decisions);
+        let last =
+            if step.leads() { Some(own.last).filter(|_| decisions.contact != Contact::Lost) } else { leaders_last };
+        // A full disk has its own report.
+        decisions.standstill = self.standstill(&step, last.filter(|_| !own.disk.is_full));
+        decisions
+    }
+
+    /// Finds out whether this member applies none of the entries up to the leader's `last`. An
+    /// overloaded member still applies some.
+    fn standstill(&mut self, step: &Step<'_>, last: Option<u64>) -> Option<(u64, u64)> {
+        let applied = step.own.applied;
+        if self.applied.0 != applied || last.is_some_and(|last| last <= applied) {
+            (self.applied, self.standstill) = ((applied, Duration::ZERO), None);
+        } else if let Some(last) = last {
+            // The wait outlasts elections, because no leader may be able to commit.
+            self.applied.1 += step.elapsed;
+            self.standstill = (self.applied.1 >= step.timeouts.standstill).then_some((applied, last));
+        }
+        self.standstill
+    }
+}

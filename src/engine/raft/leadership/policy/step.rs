@@ -1,0 +1,140 @@
+//! The inputs and the result of one step of the policy, and the tests that all its parts share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::{Duration, Instant},
+};
+
+use ringfence_consensus::Ineligibility;
+use ringfence_proto::{peer::Motive, v1::MemberStatus};
+
+use crate::{
+    leadership::{table::Table, timeouts::Timeouts},
+    majority::has_majorities,
+    network::{leader_contact::Isolation, traffic::Sending},
+};
+
+/// This member's state at one step. An index is 0 if there is no such entry.
+#[derive(Clone, Default)]
+pub struct Own {
+    pub id: u64,
+    pub term: u64,
+    pub priority: u32,
+    /// Raft's leader, if that is this member or its messages still arrive.
+    pub leader: Option<u64>,
+    /// The time since the leader's last message, or on the leader since a majority acknowledged
+    /// one.
+    pub silence: Option<Duration>,
+    /// The voters: two sets during a change, and none while the disk is empty.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// The index of the newest configuration, and whether it lists this member.
+    pub configuration: u64,
+    pub is_member: bool,
+    pub last: u64,
+    pub committed: u64,
+    pub applied: u64,
+    /// On the leader, the last entry on each member's disk, and the bytes on their way there.
+    pub matched: BTreeMap<u64, u64>,
+    pub sending: BTreeMap<u64, Sending>,
+    pub disk: Disk,
+}
+
+/// The state of this member's disk.
+#[derive(Clone, Copy, Default)]
+pub struct Disk {
+    pub is_full: bool,
+    /// The disk stalls, and the other members commit without it.
+    pub is_left_behind: bool,
+    /// The disk stalls, or did a moment ago.
+    pub is_unsteady: bool,
+}
+
+impl Disk {
+    /// Whether a member with this disk may stand for election.
+    pub fn may_stand(self) -> bool {
+        !self.is_full && !self.is_unsteady
+    }
+
+    /// Returns why a leader with this disk must not act as leader.
+    pub fn forbids_leading(self) -> Option<Motive> {
+        self.is_full.then_some(Motive::DiskFull).or(self.is_left_behind.then_some(Motive::DiskStalls))
+    }
+}
+
+/// A leader's contact with the other voters. Without it, the server doesn't act as leader, and the
+/// cluster's clock stops.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Contact {
+    /// A majority acknowledges, or this member doesn't lead.
+    #[default]
+    Answering,
+    /// A majority is still in this leader's term, but acknowledges nothing. Its disks may be slow,
+    /// and no other leader would do better. Requests keep waiting, because they may yet commit.
+    Late,
+    /// No majority confirms this leader's term. Requests end at once, so that their clients turn to
+    /// other members.
+    Lost,
+}
+
+/// The result of one step.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decisions {
+    /// Whether a majority answers this member, if it leads.
+    pub contact: Contact,
+    /// Why this member is cut off, if it follows.
+    pub isolation: Option<Isolation>,
+    /// This member's last applied entry and the leader's last entry, if it applies nothing.
+    pub standstill: Option<(u64, u64)>,
+    /// Why this leader sends no heartbeats, so that the others can elect.
+    pub falls_silent: Option<Motive>,
+    /// Why this leader begins a hand-over now, and to which voter; 0 for any that is fit.
+    pub hands_over: Option<(Motive, u64)>,
+    /// The members to ask more often than usual, each with the pause between two requests.
+    pub ask: BTreeMap<u64, Duration>,
+    /// The time until the next step is due; zero if every change of the log needs one.
+    pub next: Option<Duration>,
+}
+
+/// The inputs of one step.
+#[derive(Clone, Copy)]
+pub struct Step<'a> {
+    pub now: Instant,
+    /// The time since the last step, without a pause of this process. All patience is measured in
+    /// it, so that a member blames nobody for its own pause.
+    pub elapsed: Duration,
+    pub own: &'a Own,
+    pub table: &'a Table,
+    pub timeouts: &'a Timeouts,
+}
+
+impl Step<'_> {
+    pub fn leads(&self) -> bool {
+        self.own.leader == Some(self.own.id)
+    }
+
+    pub fn voters(&self) -> impl Iterator<Item = u64> {
+        self.own.voters.iter().flatten().copied()
+    }
+
+    /// Whether the voters that count are a majority.
+    pub fn is_majority(&self, counts: impl Fn(u64) -> bool) -> bool {
+        has_majorities(&self.voters().filter(|id| counts(*id)).collect(), &self.own.voters)
+    }
+
+    pub fn ask_voters(&self, pause: Duration) -> BTreeMap<u64, Duration> {
+        self.voters().map(|id| (id, pause)).collect()
+    }
+}
+
+/// Checks by a member's status that it could win an election and lead.
+///
+/// # Errors
+/// The reason why it couldn't. A member that takes no part yet lags by an unknown amount.
+pub fn fit_to_lead(status: &MemberStatus) -> Result<(), Ineligibility> {
+    match status {
+        MemberStatus { disk_full: true, .. } => Err(Ineligibility::DiskFull),
+        MemberStatus { disk_stalled: true, .. } => Err(Ineligibility::DiskStalls),
+        _ if !status.waits_for.is_empty() => Err(Ineligibility::Lags { behind: 0 }),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,112 @@
+//! The table of peers: everything that this member has observed of the others.
+//!
+//! Only [`super::survey`] writes it. The policy, this member's status and the page read it.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use ringfence_proto::v1::{MemberStatus, PeerLink};
+
+/// A member counts as unreached once calls have failed for this long. One failure isn't enough: the
+/// member may have restarted, which breaks the old connection.
+const UNREACHED_AFTER: Duration = Duration::from_secs(1);
+
+/// One row for each other member, by node id.
+#[derive(Default)]
+pub struct Table {
+    pub rows: BTreeMap<u64, Row>,
+}
+
+/// The observations of one member.
+#[derive(Default)]
+pub struct Row {
+    /// The newest answer, even if later requests have failed.
+    pub answer: Option<Answer>,
+    /// When the first request since that answer was sent.
+    pub unanswered_since: Option<Instant>,
+    /// The requests that have failed since that answer.
+    pub failure: Option<Failure>,
+    /// `None` unless the last small ping was answered.
+    pub round_trip: Option<Duration>,
+    /// The consecutive large pings that were lost while small ones passed.
+    pub large_lost: u32,
+}
+
+/// A member's answer to a status request.
+pub struct Answer {
+    pub status: MemberStatus,
+    /// Identifies the member's process.
+    pub start: u64,
+    /// The member's `leader_priority`.
+    pub priority: u32,
+    pub asked: Instant,
+    pub arrived: Instant,
+}
+
+/// Consecutive failures of status requests.
+pub struct Failure {
+    first: Instant,
+    last: Instant,
+    why: String,
+}
+
+impl Row {
+    /// Records the outcome of the request that was sent at `asked`, unless a later one is answered.
+    pub fn record(&mut self, asked: Instant, now: Instant, outcome: Result<Answer, String>) {
+        if self.answer.as_ref().is_some_and(|newer| newer.asked > asked) {
+            return;
+        }
+        match outcome {
+            Ok(answer) => (self.answer, self.unanswered_since, self.failure) = (Some(answer), None, None),
+            Err(why) => {
+                let first = self.failure.as_ref().map_or(now, |failure| failure.first);
+                self.failure = Some(Failure { first, last: now, why });
+            }
+        }
+    }
+
+    /// The time for which the member has owed an answer.
+    pub fn silence(&self, now: Instant) -> Duration {
+        self.unanswered_since.map_or(Duration::ZERO, |since| now - since)
+    }
+
+    /// Whether only small messages reach the member. A restart can lose one large ping too.
+    pub fn drops_large(&self) -> bool {
+        self.large_lost > 1
+    }
+}
+
+impl Table {
+    /// Returns a member's newest answer, unless a request has failed since.
+    pub fn answer(&self, id: u64) -> Option<&Answer> {
+        self.rows.get(&id).filter(|row| row.failure.is_none())?.answer.as_ref()
+    }
+
+    /// Returns [`Table::answer`] for each member that has one.
+    pub fn answers(&self) -> impl Iterator<Item = (u64, &Answer)> {
+        self.rows.keys().filter_map(|id| Some((*id, self.answer(*id)?)))
+    }
+
+    /// Returns each member's newest status, or why it doesn't answer.
+    pub fn statuses(&self) -> BTreeMap<u64, Result<MemberStatus, String>> {
+        let failures = self.rows.iter().filter_map(|(id, row)| Some((*id, Err(row.failure.as_ref()?.why.clone()))));
+        self.answers().map(|(id, answer)| (id, Ok(answer.status.clone()))).chain(failures).collect()
+    }
+
+    /// The members to which calls keep failing, in the order of their ids.
+    pub fn unreached(&self) -> Vec<u64> {
+        let is_unreached = |row: &Row| row.failure.as_ref().is_some_and(|it| it.last - it.first >= UNREACHED_AFTER);
+        self.rows.iter().filter(|(_, row)| is_unreached(row)).map(|(id, _)| *id).collect()
+    }
+
+    /// The last measurements of the links to the members that answered.
+    pub fn links(&self) -> Vec<PeerLink> {
+        let link = |(to, row): (&u64, &Row)| {
+            let round_trip_us = row.round_trip?.as_micros().try_into().ok()?;
+            Some(PeerLink { to: *to, round_trip_us, drops_large: row.drops_large() })
+        };
+        self.rows.iter().filter_map(link).collect()
+    }
+}

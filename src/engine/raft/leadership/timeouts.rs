@@ -1,0 +1,70 @@
+//! Every duration by which a member judges itself and its peers.
+
+use std::time::Duration;
+
+/// The timeouts of the policy and of the survey.
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// The longest election timeout. A leader, or a leader's majority, that is silent for this long
+    /// counts as gone.
+    pub election: Duration,
+    /// The longest pause between two steps, and the pause between status requests while in doubt.
+    pub tick: Duration,
+    /// The pause between status requests to the leader, or to the voters while none leads.
+    pub ask_closely: Duration,
+    /// The pause between status requests to any other member.
+    pub ask_calmly: Duration,
+    /// A status request is overdue after this long, and another is sent. A late answer counts.
+    pub overdue: Duration,
+    /// A status request fails after this long.
+    pub answer: Duration,
+    /// The pause between two measurements of a link, and the timeout of each ping.
+    pub measure: Duration,
+    /// A follower is cut off once it has seemed so for this long. Less isn't enough, because the
+    /// other voters may not have noticed the leader's silence yet.
+    pub cut_off: Duration,
+    /// Requests wait this long for an election.
+    pub electing: Duration,
+    /// Requests wait this long for a leader after this member starts. The others may start later.
+    pub start: Duration,
+    /// A member that applies no waiting entry for this long raises an alarm. Requests time out
+    /// then.
+    pub standstill: Duration,
+    /// A voter may make no progress for this long, plus the time for its bytes in flight. That is
+    /// time for a stream to time out and for another to open.
+    pub stuck: Duration,
+    /// A leader that gives way stays silent for this long. A voter that has seen the leader's
+    /// longer log waits up to four election timeouts before it stands.
+    pub silent: Duration,
+    /// A voter that can serve more members than the leader takes over after this long.
+    pub better_linked: Duration,
+    /// A healthy voter with a higher priority takes over after this long.
+    pub preferred: Duration,
+    /// Each hand-over doubles the last two times for that voter, until this long has passed.
+    pub forgiven: Duration,
+}
+
+impl Timeouts {
+    /// Derives the timeouts from the longest election timeout.
+    pub fn new(election: Duration) -> Self {
+        let overdue = election.clamp(Duration::from_millis(500), Duration::from_secs(1));
+        Self {
+            election,
+            tick: (election / 4).min(Duration::from_millis(125)),
+            ask_closely: Duration::from_millis(375),
+            ask_calmly: Duration::from_secs(1),
+            overdue,
+            answer: Duration::from_secs(1),
+            measure: Duration::from_secs(3),
+            cut_off: overdue * 2,
+            electing: election * 10,
+            start: Duration::from_secs(5),
+            standstill: Duration::from_secs(5),
+            stuck: election * 6,
+            silent: election * 8,
+            better_linked: Duration::from_millis(2500),
+            preferred: Duration::from_secs(10),
+            forgiven: Duration::from_secs(2 * 3600),
+        }
+    }
+}
