@@ -9,6 +9,7 @@ pub mod backup;
 pub mod claims;
 #[cfg(feature = "files")]
 pub mod frames;
+pub mod problems;
 
 #[allow(missing_docs, clippy::all, reason = "generated; the documentation is in the .proto files")]
 mod ringfence {

@@ -82,7 +82,6 @@ pub use cluster::alarms;
 pub use cluster::levels;
 pub use cluster::members;
 pub use cluster::readiness;
-pub use cluster::rescue;
 pub use cluster::status as account;
 pub use limits::history_files as spilling;
 pub use limits::state_bound;

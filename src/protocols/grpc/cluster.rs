@@ -8,7 +8,6 @@ use ringfence_service::{
     Freshness, Service,
     account::{id_of, member},
     members::Members,
-    rescue,
 };
 use tonic::{Request, Response, Status};
 
@@ -88,7 +87,7 @@ impl cluster_server::Cluster for Cluster {
         let (header, own_id) = (header(&self.service, 0), self.service.header(0).member);
         let own = members.iter().find(|status| id_of(status) == own_id);
         let (leader, term) = own.map_or((0, 0), |own| (own.leader, own.term));
-        let rescue = rescue::advice(&members).unwrap_or_default();
+        let rescue = ringfence_proto::problems::rescue(&members).unwrap_or_default();
         Ok(Response::new(v1::ClusterStatusResponse { header, leader, term, members, rescue }))
     }
 

@@ -12,3 +12,10 @@ pub fn reachable(status: &ClusterStatus) -> String {
 pub fn was_removed(status: &ClusterStatus) -> bool {
     status.members.iter().any(|member| member.removed && member.member.id == status.answered_by)
 }
+
+/// Whether most voters are reachable.
+pub fn has_majority(status: &ClusterStatus) -> bool {
+    let voters = status.members.iter().filter(|member| member.member.voter);
+    let (reachable, missing): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable);
+    reachable.len() > missing.len()
+}

@@ -8,7 +8,7 @@ use ringfence_client::environment::{Settings, SettingsError, endpoints::Endpoint
 use ringfence_client::{Client, ClientBuilder, ClusterStatus, Credentials, Error, Freshness};
 
 use crate::args::{Global, ReadArgs, tls::TlsArgs};
-use crate::cluster_status::{reachable, was_removed};
+use crate::cluster_status::{has_majority, reachable, was_removed};
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::next_step::next_step;
@@ -131,6 +131,11 @@ impl Context {
         Ok(self.builder.clone().build()?)
     }
 
+    /// Like [`Context::impatient`], but the client begins with this endpoint alone.
+    pub fn impatient_at(&self, endpoint: String) -> Option<Client> {
+        Some(self.builder.clone().only_at(endpoint).build().ok()?.with_deadline(self.timeout.min(STATUS_TIMEOUT)))
+    }
+
     /// Returns a client with a short deadline, for requests that don't justify a long wait.
     pub fn impatient(&self) -> Client {
         self.client.with_deadline(self.timeout.min(STATUS_TIMEOUT))
@@ -194,12 +199,6 @@ impl Context {
 /// returns what it is waiting for.
 fn own_wait(status: &ClusterStatus) -> Option<&str> {
     status.members.iter().find(|member| member.member.id == status.answered_by)?.waits_for.as_deref()
-}
-
-fn has_majority(status: &ClusterStatus) -> bool {
-    let voters = status.members.iter().filter(|member| member.member.voter);
-    let (reachable, missing): (Vec<_>, Vec<_>) = voters.partition(|member| member.reachable);
-    reachable.len() > missing.len()
 }
 
 /// Converts `--stale` and `--min-revision` to the client's freshness.

@@ -6,5 +6,4 @@ mod level_tests;
 pub mod levels;
 pub mod members;
 pub mod readiness;
-pub mod rescue;
 pub mod status;

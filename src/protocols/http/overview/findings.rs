@@ -2,32 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use ringfence_proto::v1::MemberStatus;
+use ringfence_proto::{problems, v1::MemberStatus};
 use ringfence_service::{
     account::id_of,
-    alarms,
     history::{MemberState, Roster},
     proposer::wall_ms,
-    rescue,
 };
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::{
-    cluster_troubles,
     trouble::{Kind, Severity, Trouble},
+    wording,
 };
 use crate::browse::lock::LockRow;
 
-/// A member lags if it is more than this many entries behind. A busy cluster commits that many
-/// entries in a second.
-const LAG_ENTRIES: u64 = 10_000;
-/// A disk with less free space than this is reported as nearly full. This much space is still
-/// enough to write a snapshot and to let the log grow.
-const DISK_FREE_BYTES: u64 = 1 << 30;
-/// A certificate should be renewed two weeks before it expires.
-const CERTIFICATE_NEAR_MS: u64 = 14 * DAY_MS;
-const DAY_MS: u64 = 24 * 3600 * 1000;
 /// A wait for a lock that lasts this long is reported with the severity "notice".
 const LONG_WAIT_MS: u64 = 5 * 60 * 1000;
 
@@ -109,105 +98,8 @@ pub fn long_wait(since_ms: u64, now_ms: u64) -> Option<Trouble> {
 }
 
 /// Finds troubles in the members' statuses.
-pub fn troubles(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<Trouble> {
-    let mut troubles = cluster_troubles::find(leader, statuses);
-    let mut add = |node, kind, severity, what: String, advice: &str| {
-        troubles.push(Trouble::new(node, kind, severity, what, advice));
-    };
-    let needs_rescue = rescue::advice(statuses).is_some();
-    for status in statuses {
-        let id = id_of(status);
-        if needs_rescue && !status.waits_for.is_empty() && !alarms::is_quarantined(status) {
-            let advice = "No leader can send it the data, so it won't take part in this cluster again.";
-            add(Some(id), Kind::Recovering, Severity::Warning, format!("The disk of node {id} is empty"), advice);
-        } else if !status.removed && !alarms::is_quarantined(status) {
-            member_troubles(id, status, &mut |kind, severity, what, advice| {
-                add(Some(id), kind, severity, what, advice)
-            });
-        }
-    }
-    let level = statuses.iter().map(|status| status.cluster_level).max().unwrap_or(0);
-    let versions: Vec<_> =
-        statuses.iter().filter(|status| status.reachable).map(|status| (&status.version, &status.commit)).collect();
-    let is_mixed = versions.windows(2).any(|pair| pair[0] != pair[1]);
-    if is_mixed || statuses.iter().all(|status| status.reachable && status.level > level) {
-        add(
-            None,
-            Kind::Upgrade,
-            Severity::Notice,
-            "An upgrade is half done: members run different versions".to_owned(),
-            "Upgrade the remaining members. New features work once all members have them.",
-        );
-    }
-    troubles
-}
-
-fn member_troubles(id: u64, status: &MemberStatus, add: &mut impl FnMut(Kind, Severity, String, &str)) {
-    if !status.reachable {
-        let advice = "Is its process running, and can members reach its peer port? Its log says why it stopped. If it \
-                      is gone for good, remove it (ringfence cluster remove), and add another.";
-        return add(Kind::MemberDown, Severity::Warning, format!("Node {id} doesn't answer: {}", status.error), advice);
-    }
-    if !status.waits_for.is_empty() {
-        let advice = "It rejoins by itself as soon as the members that it needs are reachable.";
-        return add(
-            Kind::Recovering,
-            Severity::Warning,
-            format!("Node {id} is recovering: {}", status.waits_for),
-            advice,
-        );
-    }
-    if status.disk_full {
-        let advice = "It takes no writes and doesn't lead until there is space. Free some, or give it a larger disk.";
-        add(Kind::Disk, Severity::Critical, format!("The disk of node {id} is full"), advice);
-    } else if status.disk_free_bytes < DISK_FREE_BYTES {
-        let free = status.disk_free_bytes >> 20;
-        let advice = "Free some space before the member stops taking writes.";
-        add(
-            Kind::Disk,
-            Severity::Warning,
-            format!("The disk of node {id} is nearly full: {free} MiB are free"),
-            advice,
-        );
-    }
-    for (port, ends_wall_ms) in
-        [("client", status.client_certificate_ends_wall_ms), ("peer", status.peer_certificate_ends_wall_ms)]
-    {
-        certificate_trouble(id, port, ends_wall_ms, add);
-    }
-    if status.disk_stalled {
-        let advice = "It doesn't lead until that is over. Check the disk's health, and what else uses it.";
-        add(Kind::Disk, Severity::Warning, format!("The disk of node {id} stalls"), advice);
-    }
-    let behind = status.committed_index.saturating_sub(status.applied_index);
-    if !status.caught_up() || behind > LAG_ENTRIES {
-        let advice = "It catches up by itself. Don't stop another member before it has.";
-        add(Kind::Behind, Severity::Warning, format!("Node {id} is behind by {behind} log entries"), advice);
-    }
-    let most = status.state_bytes_max;
-    if most > 0 && status.state_memory_bytes > most / 10 * 9 {
-        let share = status.state_memory_bytes.saturating_mul(100) / most;
-        let advice =
-            "At the limit, new keys are refused. Delete what isn't needed, or raise state_bytes_max on all members.";
-        add(Kind::Memory, Severity::Warning, format!("Node {id} uses {share} % of its memory limit for keys"), advice);
-    }
-}
-
-/// Reports a certificate that has expired or soon will. `ends_wall_ms` is 0 for a port without TLS.
-fn certificate_trouble(id: u64, port: &str, ends_wall_ms: u64, add: &mut impl FnMut(Kind, Severity, String, &str)) {
-    let left_ms = ends_wall_ms.saturating_sub(wall_ms());
-    let advice = "Replace the files of the certificate and its key. The member reloads them within seconds.";
-    if ends_wall_ms > 0 && left_ms == 0 {
-        let what = format!("The certificate of node {id}'s {port} port has expired: new connections are refused");
-        add(Kind::Certificate, Severity::Critical, what, advice);
-    } else if ends_wall_ms > 0 && left_ms < CERTIFICATE_NEAR_MS {
-        let what = match left_ms / DAY_MS {
-            0 => format!("The certificate of node {id}'s {port} port expires within a day"),
-            1 => format!("The certificate of node {id}'s {port} port expires in 1 day"),
-            days => format!("The certificate of node {id}'s {port} port expires in {days} days"),
-        };
-        add(Kind::Certificate, Severity::Warning, what, advice);
-    }
+pub fn troubles(statuses: &[MemberStatus]) -> Vec<Trouble> {
+    problems::find(statuses, wall_ms()).into_iter().map(wording::trouble).collect()
 }
 
 #[cfg(test)]
@@ -227,20 +119,47 @@ mod tests {
         }
     }
 
-    fn found(leader: Option<u64>, statuses: &[MemberStatus]) -> Vec<(Severity, String)> {
-        troubles(leader, statuses).into_iter().map(|trouble| (trouble.severity, trouble.what)).collect()
+    fn found(statuses: &[MemberStatus]) -> Vec<(Severity, String)> {
+        troubles(statuses).into_iter().map(|trouble| (trouble.severity, trouble.what)).collect()
     }
 
     #[test]
     fn a_healthy_cluster_has_no_trouble() {
-        assert_eq!(found(Some(1), &[member(1), member(2), member(3)]), []);
+        assert_eq!(found(&[1, 2, 3].map(|id| MemberStatus { leader: 1, ..member(id) })), []);
     }
 
     #[test]
     fn a_link_between_two_other_members_is_named() {
         let running = |id| MemberStatus { leader: 1, uptime_ms: 60_000, ..member(id) };
         let statuses = [running(1), MemberStatus { unreached: vec![3], ..running(2) }, running(3)];
-        assert_eq!(found(Some(1), &statuses), [(Severity::Warning, "Node 2 can't reach node 3".to_owned())]);
+        assert_eq!(found(&statuses), [(Severity::Warning, "Node 2 can't reach node 3".to_owned())]);
+    }
+
+    #[test]
+    fn a_lone_member_says_that_nobody_leads_only_if_the_others_are_down() {
+        let first = |error: &str| {
+            let other = |id| MemberStatus { reachable: false, error: error.to_owned(), ..member(id) };
+            found(&[other(1), other(2), member(3)]).remove(0).1
+        };
+        assert_eq!(first("no answer in time"), "Node 3 reaches no other member");
+        assert_eq!(first("nobody listens there (connection refused)"), "Nobody leads: 1 of 3 voters answer");
+    }
+
+    #[test]
+    fn only_a_cluster_that_lost_its_majority_needs_a_rescue() {
+        // Each voter has a last log index, or an empty disk.
+        let advised = |logs: &[Option<u64>]| {
+            let status = |(id, log): (u64, &Option<u64>)| MemberStatus {
+                last_log_index: log.unwrap_or(0),
+                waits_for: if log.is_some() { "" } else { "its disk is empty" }.to_owned(),
+                ..member(id)
+            };
+            problems::rescue(&(1..).zip(logs).map(status).collect::<Vec<_>>())
+        };
+        assert!(advised(&[None, Some(7), None]).is_some_and(|advice| advice.contains("Node 2 has data")));
+        assert!(advised(&[Some(7), None, Some(9), None]).is_some_and(|advice| advice.contains("Node 3 has data")));
+        assert_eq!(advised(&[None, Some(7), Some(7)]), None);
+        assert_eq!(advised(&[None, Some(0), None]), None, "it is being founded");
     }
 
     #[test]
@@ -248,7 +167,7 @@ mod tests {
         let alarm = v1::Alarm { kind: "quarantined".to_owned(), message: "move it".to_owned(), since_wall_ms: 7 };
         let quarantined = MemberStatus { alarms: vec![alarm], waits_for: "an operator".to_owned(), ..member(3) };
         let statuses = [MemberStatus { leader: 1, ..member(1) }, MemberStatus { leader: 1, ..member(2) }, quarantined];
-        let [trouble] = &troubles(Some(1), &statuses)[..] else { panic!("{:?}", found(Some(1), &statuses)) };
+        let [trouble] = &troubles(&statuses)[..] else { panic!("{:?}", found(&statuses)) };
         let Finding { severity, title, detail, since_wall_ms, node, .. } =
             Onsets::default().explain(trouble, &statuses, &Roster::default(), 0);
         assert_eq!((severity, title.as_str()), (Severity::Critical, "Node 3 is quarantined"));
@@ -262,10 +181,10 @@ mod tests {
         let newer = MemberStatus {
             version: "2".to_owned(),
             client_certificate_ends_wall_ms: 1,
-            peer_certificate_ends_wall_ms: wall_ms() + 3 * DAY_MS + 1000,
+            peer_certificate_ends_wall_ms: wall_ms() + 3 * wording::DAY_MS + 1000,
             ..member(1)
         };
-        let found = found(None, &[newer, silent, full]);
+        let found = found(&[newer, silent, full]);
         let reported: Vec<_> = found.iter().map(|(severity, what)| (*severity, what.as_str())).collect();
         assert_eq!(
             reported,

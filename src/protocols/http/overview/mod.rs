@@ -4,12 +4,12 @@
 //! The overview is cached for two seconds and shared by all requests, so that a hundred open pages
 //! cost no more than one. Building it needs no leader.
 
-mod cluster_troubles;
 mod findings;
 mod nodes;
 mod stuck_runs;
 mod summary;
 mod trouble;
+mod wording;
 
 use std::{
     collections::VecDeque,
@@ -23,9 +23,7 @@ use std::{
 use parking_lot::Mutex;
 use ringfence_core::{ClaimView, query::QueueSummary};
 use ringfence_proto::v1::MemberStatus;
-use ringfence_service::{
-    Service, account::id_of, longest_waits::LongestWaits, members::Members, proposer::wall_ms, rescue,
-};
+use ringfence_service::{Service, account::id_of, longest_waits::LongestWaits, members::Members, proposer::wall_ms};
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
@@ -149,15 +147,14 @@ impl Overview {
                 () = self.service.stopping() => return,
                 () = sleep(TICK) => {}
             }
-            let leader = Some(self.members.own_status().leader).filter(|id| *id > 0);
-            if leader.is_some() {
+            if self.members.own_status().leader > 0 {
                 self.led_wall_ms.store(wall_ms(), Ordering::Relaxed);
             }
             if !tick.is_multiple_of(SAMPLE_TICKS) {
                 continue;
             }
             let statuses: Vec<_> = self.service.roster().members.into_values().map(|member| member.status).collect();
-            self.onsets.lock().update(&troubles(leader, &statuses));
+            self.onsets.lock().update(&troubles(&statuses));
             let now = figures();
             // Don't count the entries that a starting member replays from disk.
             if before.2 {
@@ -209,7 +206,7 @@ impl Overview {
             Some(_) => taken_wall_ms,
             None => self.led_wall_ms.load(Ordering::Relaxed),
         };
-        let (mut troubles, roster) = (troubles(cluster.leader, &statuses), self.service.roster());
+        let (mut troubles, roster) = (troubles(&statuses), self.service.roster());
         let mut onsets = self.onsets.lock();
         onsets.update(&troubles);
         let problems = troubles.iter().map(|it| onsets.explain(it, &statuses, &roster, led_wall_ms)).collect();
@@ -256,7 +253,7 @@ pub async fn cluster(service: &Service, members: &Members) -> (Cluster, Vec<Memb
         cluster_id: format!("{:016x}", header.cluster),
         answered_by: header.member,
         members: statuses.iter().map(Member::from).collect(),
-        rescue: rescue::advice(&statuses),
+        rescue: ringfence_proto::problems::rescue(&statuses),
     };
     (cluster, statuses)
 }

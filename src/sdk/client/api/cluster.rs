@@ -37,6 +37,15 @@ impl Cluster {
         Ok(cluster_status(self.client.call(plan, v1::ClusterStatusRequest { local }).await?.body))
     }
 
+    /// Like [`Cluster::status`] for all members, but also returns their statuses as they sent them.
+    /// Only for the `ringfence` command.
+    #[doc(hidden)]
+    pub async fn status_as_sent(&self) -> Result<(ClusterStatus, Vec<v1::MemberStatus>)> {
+        let plan = self.client.read("cluster status");
+        let answer = self.client.call(plan, v1::ClusterStatusRequest { local: false }).await?.body;
+        Ok((cluster_status(answer.clone()), answer.members))
+    }
+
     /// The members of the cluster.
     ///
     /// # Errors

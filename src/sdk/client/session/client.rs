@@ -55,6 +55,13 @@ impl ClientBuilder {
         self
     }
 
+    /// Replaces the endpoints by this one. Only for the `ringfence` command.
+    #[doc(hidden)]
+    pub fn only_at(mut self, endpoint: String) -> Self {
+        self.endpoints = vec![endpoint];
+        self
+    }
+
     /// How failed calls are repeated.
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.retry = policy;

@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use ringfence_client::{Client, ClusterStatus, MemberStatus, PeerLink, SessionOptions};
 
+use super::report::Report;
 use crate::context::{Context, Done};
 use crate::output::exit;
 use crate::output::failure::Failure;
 use crate::output::{Object, aligned, escape};
-
-/// The slowest disks and links for the default timeouts, with a margin for the measurement.
-const SYNC_MAX: Duration = Duration::from_millis(120);
-const ROUND_TRIP_MAX: Duration = Duration::from_millis(350);
 
 /// Runs the command.
 pub async fn run(context: &Context) -> Done {
@@ -20,10 +17,9 @@ pub async fn run(context: &Context) -> Done {
         Err(refusal) if !matches!(refusal.code, exit::UNAVAILABLE | exit::UNKNOWN) => return Err(refusal),
         tried => tried.err(),
     };
-    let status = context.client.cluster().status(false).await?;
+    let Report { status, problems } = Report::ask(context, failure.is_none()).await?;
     let trial = failure.iter().map(|failure| format!("the trial write and read failed: {}", failure.message));
-    let of_members = status.members.iter().flat_map(|member| problems(member, &status));
-    let problems: Vec<_> = trial.chain(of_members).chain(status.rescue.clone()).collect();
+    let problems: Vec<_> = trial.chain(problems).collect();
     let serves = failure.is_none();
     context.output.either(|| object(serves, &status, &problems), || lines(serves, &status, &problems))?;
     Ok(if serves { exit::DONE } else { exit::UNAVAILABLE })
@@ -33,34 +29,6 @@ async fn write_and_read(client: &Client) -> ringfence_client::Result<()> {
     let session = client.open_session(SessionOptions::new().owner("ringfence cluster health")).await?;
     client.sessions().describe(session.id()).await?;
     session.close().await
-}
-
-/// Lists a member's problems, each with its remedy.
-fn problems(member: &MemberStatus, status: &ClusterStatus) -> Vec<String> {
-    let mut found: Vec<_> = member.not_ready.iter().map(|why| format!("not ready: {why}")).collect();
-    if !member.reachable {
-        found.push(format!("{}. Start it, or check the network to it", member.error));
-    }
-    let alarms = member.alarms.iter().map(|alarm| alarm.message.clone());
-    found.extend(alarms.filter(|message| Some(message) != member.not_ready.as_ref()));
-    if member.disk_stalled || member.sync_time > Some(SYNC_MAX) {
-        found.push("its syncs are slow. Give it a faster disk, or one of its own".to_owned());
-    }
-    for to in status.members.iter().filter(|to| to.reachable && member.unreached.contains(&to.member.id)) {
-        found.push(format!(
-            "it can't reach node {} at {}. Check routes and firewalls",
-            to.member.id, to.member.peer_address
-        ));
-    }
-    for PeerLink { to, round_trip, drops_large, .. } in &member.links {
-        if *drops_large {
-            found.push(format!("only small messages reach node {to}. Lower the MTU, or let ICMP pass"));
-        }
-        if *round_trip > ROUND_TRIP_MAX {
-            found.push(format!("node {to} answers slowly. Keep the election timeouts above that round trip"));
-        }
-    }
-    found.into_iter().map(|problem| format!("node {}: {problem}", member.member.id)).collect()
 }
 
 fn is_ready(member: &MemberStatus) -> bool {

@@ -2,19 +2,16 @@
 //! `remove` and `transfer-leader`.
 
 pub mod health;
-
-use std::time::UNIX_EPOCH;
+mod report;
 
 use ringfence_client::{Alarm, ClusterStatus, Member, MemberStatus, Members};
 
+use self::report::Report;
 use crate::args::cluster::ClusterCommand;
 use crate::cluster_status::{reachable, was_removed};
 use crate::context::{Context, Done};
 use crate::output::exit;
-use crate::output::{Object, Table, aligned, duration, escape, ms, size, wall_time};
-
-/// How long before its expiry a certificate should be renewed: two weeks.
-const CERTIFICATE_NEAR_MS: u64 = 14 * 24 * 3600 * 1000;
+use crate::output::{Object, Table, aligned, duration, escape, ms, size};
 
 /// Runs a cluster command.
 pub async fn run(context: &Context, command: ClusterCommand) -> Done {
@@ -22,8 +19,11 @@ pub async fn run(context: &Context, command: ClusterCommand) -> Done {
     let grows = matches!(command, ClusterCommand::Add { .. } | ClusterCommand::Promote { .. });
     let members = match command {
         ClusterCommand::Status => {
-            let status = cluster.status(false).await?;
-            return context.finish(|| status_object(&status), || status_lines(&status));
+            let Report { status, problems } = Report::ask(context, false).await?;
+            return context.finish(
+                || status_object(&status).field("problems", &problems[..]),
+                || status_lines(&status, &problems),
+            );
         }
         ClusterCommand::Health => return crate::commands::cluster::health::run(context).await,
         ClusterCommand::TransferLeader { id } => {
@@ -154,18 +154,12 @@ fn is_quarantined(member: &MemberStatus) -> bool {
     member.alarms.iter().any(|alarm| alarm.kind == "quarantined")
 }
 
-/// Whether the member's state differs from the state of the other members. Such a member serves no
-/// linearizable reads, so it never reports that it has caught up.
-fn differs(member: &MemberStatus) -> bool {
-    is_quarantined(member) || member.alarms.iter().any(|alarm| alarm.kind == "differs")
-}
-
 /// The column titles for [`member_row`].
 const STATUS_HEADER: &[&str] = &[
     "ID", "ROLE", "ADDRESS", "TERM", "APPLIED", "REVISION", "KEYS", "SESSIONS", "DISK", "VERSION", "UPTIME", "COMMIT",
 ];
 
-fn status_lines(status: &ClusterStatus) -> String {
+fn status_lines(status: &ClusterStatus, problems: &[String]) -> String {
     let leader = match (status.leader, status.members.iter().find_map(|member| member.leader)) {
         (Some(id), _) => format!("leader {id}"),
         (None, _) if was_removed(status) => format!("node {} was removed", status.answered_by),
@@ -181,82 +175,14 @@ fn status_lines(status: &ClusterStatus) -> String {
     );
     let rows = status.members.iter().map(|member| member_row(member, status.leader));
     lines.push_str(&aligned(STATUS_HEADER, rows));
-    for member in status.members.iter().filter(|member| !member.reachable) {
-        lines.push_str(&format!("node {}: {}\n", member.member.id, escape(member.error.as_bytes())));
-    }
-    status.members.iter().for_each(|member| lines.push_str(&trouble_lines(member, status)));
-    if let Some(rescue) = &status.rescue {
-        lines.push_str(&format!("{}\n", escape(rescue.as_bytes())));
-    }
-    lines.push_str(versions_line(&status.members));
+    problems.iter().for_each(|problem| lines.push_str(&format!("{}\n", escape(problem.as_bytes()))));
     lines.push_str(&state_line(status).unwrap_or_default());
-    for member in status.members.iter().filter(|member| member.disk_full) {
-        let free = size(member.disk_free_bytes);
-        lines.push_str(&format!(
-            "node {}: the disk is full ({free} free): it takes no writes until there is room\n",
-            member.member.id
-        ));
-    }
-    for member in status.members.iter().filter(|member| member.disk_stalled) {
-        lines.push_str(&format!(
-            "node {}: the disk stalls: the node won't lead until the disk recovers\n",
-            member.member.id
-        ));
-    }
-    let now_wall_ms = UNIX_EPOCH.elapsed().map_or(0, ms);
-    status.members.iter().for_each(|member| lines.push_str(&certificate_lines(member, now_wall_ms)));
     for member in &status.members {
         for bounded in &member.bounded {
             lines.push_str(&format!("node {}: quota exceeded by {}\n", member.member.id, escape(bounded.as_bytes())));
         }
     }
     lines.trim_end().to_owned()
-}
-
-/// Formats a member's problems: its alarms, the reason why it isn't serving, and any running
-/// members that it can't reach.
-fn trouble_lines(member: &MemberStatus, status: &ClusterStatus) -> String {
-    let alarms = member.alarms.iter().map(|Alarm { kind, message, since_wall_ms, .. }| {
-        format!("ALARM {kind}, since {}: {message}", wall_time(*since_wall_ms))
-    });
-    let absence = match &member.waits_for {
-        _ if member.removed => Some("it was removed from the cluster: stop it".to_owned()),
-        _ if !member.reachable || member.caught_up || differs(member) => None,
-        Some(_) if status.rescue.is_some() => Some("its disk is empty".to_owned()),
-        Some(why) => Some(format!("recovering: {why}")),
-        None => Some("it has started, and has yet to catch up".to_owned()),
-    };
-    let unreached = status.members.iter().filter(|to| to.reachable && member.unreached.contains(&to.member.id));
-    let links = unreached.map(|to| format!("it can't reach node {} at {}", to.member.id, to.member.peer_address));
-    let lines = alarms.chain(absence).chain(links);
-    lines.map(|line| format!("node {}: {}\n", member.member.id, escape(line.as_bytes()))).collect()
-}
-
-/// Returns a notice if the reachable members differ in version or commit.
-fn versions_line(members: &[MemberStatus]) -> &'static str {
-    let mut builds = members.iter().filter(|member| member.reachable).map(|member| (&member.version, &member.commit));
-    let first = builds.next();
-    if builds.any(|build| Some(build) != first) {
-        "an upgrade is half done: members run different versions\n"
-    } else {
-        ""
-    }
-}
-
-/// Lists a member's certificates that have expired, or soon will.
-fn certificate_lines(member: &MemberStatus, now_wall_ms: u64) -> String {
-    let ports = [("client", member.client_certificate_ends_wall_ms), ("peer", member.peer_certificate_ends_wall_ms)];
-    let lines = ports.into_iter().filter_map(|(port, ends_wall_ms)| {
-        let ends_wall_ms = ends_wall_ms?;
-        let what = match ends_wall_ms.saturating_sub(now_wall_ms) {
-            0 => "expired: new connections are refused until it is renewed",
-            1..CERTIFICATE_NEAR_MS => "expires soon: renew it",
-            _ => return None,
-        };
-        let (id, at) = (member.member.id, wall_time(ends_wall_ms));
-        Some(format!("node {id}: the certificate of its {port} port, valid until {at}, {what}\n"))
-    });
-    lines.collect()
 }
 
 /// Describes how full the state is. Uses the leader's figures if available, and otherwise those of
@@ -309,32 +235,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_diverged_member_is_not_reported_as_recovering() {
-        let (mut status, mut member, mut alarm) = (ClusterStatus::default(), MemberStatus::default(), Alarm::default());
-        (alarm.kind, alarm.message) = ("quarantined".to_owned(), "move its directory".to_owned());
-        (member.member.id, member.reachable, member.alarms) = (3, true, vec![alarm]);
-        member.waits_for = Some("an operator".to_owned());
-        status.members = vec![member];
-        let lines = status_lines(&status);
-        assert!(
-            lines.contains("node 3: ALARM quarantined, since ") && lines.ends_with(": move its directory"),
-            "{lines}"
-        );
-        assert!(!lines.contains("recovering") && !lines.contains("learner"), "{lines}");
-        (status.members[0].alarms[0].kind, status.members[0].waits_for) = ("differs".to_owned(), None);
-        let lines = status_lines(&status);
-        assert!(lines.contains("ALARM differs") && !lines.contains("catch up"), "{lines}");
-    }
-
-    #[test]
-    fn members_that_answer_are_compared_by_version_and_commit() {
-        let member = |version: &str, commit: &str| {
-            let mut member = MemberStatus::default();
-            (member.reachable, member.version, member.commit) = (true, version.to_owned(), Some(commit.to_owned()));
-            member
-        };
-        let differs = |other| !versions_line(&[member("0.2.0", "abc"), other]).is_empty();
-        assert!(differs(member("0.1.0", "abc")) && differs(member("0.2.0", "def")));
-        assert!(!differs(member("0.2.0", "abc")) && !differs(MemberStatus::default()));
+    fn a_quarantined_member_is_not_shown_as_a_learner() {
+        let (mut member, mut alarm) = (MemberStatus::default(), Alarm::default());
+        alarm.kind = "quarantined".to_owned();
+        (member.reachable, member.alarms) = (true, vec![alarm]);
+        assert_eq!(member_row(&member, None)[1], "quarantined");
     }
 }

@@ -16,10 +16,11 @@ export const isApart = (overview) => Boolean(ownMember(overview)?.waits_for || o
  * Says why the answering member has no leader.
  * @param {Overview} overview
  */
-export const leaderless = ({ cluster }) =>
-  cluster.members.some(({ leader }) => leader)
-    ? `Node ${cluster.answered_by} is cut off from the leader`
-    : "Writes are stopped: nobody leads";
+export function leaderless({ cluster, problems }) {
+  if (cluster.members.some(({ leader }) => leader)) return `Node ${cluster.answered_by} is cut off from the leader`;
+  const alone = problems.find(({ kind }) => kind === "cut_off");
+  return alone ? shown(alone.title) : "Writes are stopped: nobody leads";
+}
 
 /** @param {Overview} overview */
 function quorum({ cluster }) {
@@ -75,6 +76,7 @@ export function membersUp(overview, withQuorum = !quorum(overview).complete) {
   const need = withQuorum && members.length > 1 ? `, and writes need ${quorum(overview).needed}` : "";
   const elsewhere = leader ? undefined : members.find((member) => member.leader)?.leader;
   if (elsewhere) return `${share} ${up === 1 ? "is" : "are"} up${need}. Node ${elsewhere} leads.`;
+  if (!leader && overview.problems.some(({ kind }) => kind === "cut_off")) return "The others may still serve.";
   const led = age(leader ? overview.leader_since_wall_ms : overview.led_wall_ms);
   return `${share} ${up === 1 ? "is" : "are"} up${need}. ${leader ? `Node ${leader}` : "Nobody"} ${led ? `has led for ${led}` : "leads"}.`;
 }
