@@ -63,6 +63,9 @@ macro_rules! expected {
 /// All mistakes.
 pub const EXPECTED: &[Expected] = expected! {
     LastCallTakesClaim, Default, true, ["one_owner"], "The last call to arrive takes a claim over, and withdraws another call's grant.";
+    HoldValidTooLong, Default, true, ["one_owner"], "A holder is told that its lease lasts a fifth longer than its TTL.";
+    HoldJudgedOnLaggingState, Network, true, ["holds"], "A follower judges a holder's claim before it has applied the renewal.";
+    LostHolderQueuesAgain, Default, true, ["holds"], "A holder whose claim is lost gets a new one, and isn't told.";
     VoteBeforeSync, Storm, true, ["raft", "durability"], "A vote is answered before it is synced.";
     AppendBeforeSync, Storm, true, ["raft", "durability", "replicas"], "An append is acknowledged before it is synced.";
     SyncErrorIgnored, Disk, false, ["raft", "durability", "progress"], "A sync's error is ignored.";

@@ -16,6 +16,7 @@ mod elections;
 mod facts;
 mod fenced_register;
 mod findings;
+mod holds;
 mod leases;
 mod levels;
 mod linearizable_keys;
@@ -97,6 +98,7 @@ const CHECKERS: &[(&str, &str, Checker)] = &[
     ("numbered_names", "names that the cluster numbers only grow", numbered_names::check),
     ("tokens", "fencing tokens only grow, and no two claims share one", tokens::check),
     ("one_owner", "owners never conflict, in the log or in clients' beliefs", one_owner::check),
+    ("holds", "a holder's news is about its own claim, and was true during the call", holds::check),
     ("looks", "lists and descriptions of locks and sessions show the revision that they name", looks::check),
     ("queue_order", "no waiter is overtaken or forgotten", queue_order::check),
     ("told_in_time", "a waiter soon learns of its grant, and an observer of the leader", told_in_time::check),

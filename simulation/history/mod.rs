@@ -10,6 +10,7 @@ mod clients;
 mod conditions;
 pub mod coordination;
 mod health;
+pub mod holds;
 mod ids;
 pub mod looks;
 mod open_waits;
@@ -83,6 +84,8 @@ pub struct History {
     pub lost_answers: Vec<LostAnswer>,
     /// The attempts of the writes that a worker resends on purpose, sorted by start time.
     pub retries: Vec<retries::Attempt>,
+    /// The news that holders got of their claims, in order of time.
+    pub holds: Vec<holds::News>,
     /// The restores from backups, in order of time.
     pub restores: Vec<Restore>,
     /// The times at which faults in clients' messages or connections began or ended. The flag is

@@ -142,6 +142,7 @@ fn simulated_kinds(testbed: &Testbed, weights: &Weights) -> Vec<(Kind, u64)> {
         all.extend(moments::workers().map(|(kind, number, technique)| (kind, if_allowed(technique, number))));
         all.push((Kind::new(edges::crowd), 1));
     }
+    all.push((Kind::new(plain::holder), commands.resenders.min(2)));
     all
 }
 

@@ -3,6 +3,7 @@
 //! simulated world.
 
 mod calls;
+mod holds;
 mod leaders;
 mod lease;
 mod looks;
@@ -11,6 +12,7 @@ mod predecessor;
 mod queues;
 mod resends;
 
+pub(super) use holds::holder;
 pub(super) use leaders::listener;
 pub(super) use looks::inspector;
 pub(super) use queues::{contender, patient_contender};

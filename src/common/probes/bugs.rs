@@ -27,6 +27,12 @@ bank! {
     /// A claim stores only one attempt. The last call to arrive takes the claim over, and withdraws
     /// it when that call is abandoned.
     LastCallTakesClaim = "last-call-takes-claim",
+    /// `valid_ms` exceeds the session's TTL.
+    HoldValidTooLong = "hold-valid-too-long",
+    /// A follower judges a holder's claim before it has applied the renewal.
+    HoldJudgedOnLaggingState = "hold-judged-on-lagging-state",
+    /// A call with a token queues a new claim if the old one is lost.
+    LostHolderQueuesAgain = "lost-holder-queues-again",
     /// A vote is answered before it is synced.
     VoteBeforeSync = "vote-before-sync",
     /// An append is acknowledged before it is synced.

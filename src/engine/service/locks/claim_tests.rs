@@ -246,6 +246,20 @@ async fn an_abandoned_copy_leaves_the_claim_to_the_other_copy() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unnumbered_copy_that_gives_up_spares_an_earlier_call_that_waits() {
+    for (attempt, patience_ms) in [(1, 1), (1, 5000), (ATTEMPT_DRAWN, 1), (ATTEMPT_DRAWN, 5000)] {
+        let held = HeldLock::new().await;
+        let waiting = held.ask(attempt);
+        until("the first call waits", || held.waiting() == 1).await;
+        held.service.claim(claim(2, ATTEMPT_DRAWN), Some(Duration::from_millis(patience_ms))).await.unwrap_err();
+        until("the copy is withdrawn", || held.withdrawals() == 1).await;
+        assert_eq!(held.waiting(), 1);
+        waiting.abort();
+        until("the claim is withdrawn", || held.waiting() == 0).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_late_call_that_is_abandoned_in_flight_leaves_a_reported_grant() {
     for level in [LEVEL_CALLS - 1, LEVEL_CALLS] {
         for late in [1, 2, ATTEMPT_DRAWN] {

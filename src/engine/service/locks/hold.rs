@@ -85,6 +85,8 @@ impl Service {
         Box::pin(async move {
             let arrived = Instant::now();
             match call.token {
+                #[cfg(madsim)]
+                Some(_) if ringfence_probes::plant!(LostHolderQueuesAgain) => self.queue_holder(&call, arrived).await,
                 Some(token) => Ok((token, self.keep_claim(&call, token, arrived).await?)),
                 None => self.queue_holder(&call, arrived).await,
             }
@@ -195,6 +197,8 @@ impl Service {
     /// Waits until this member has applied the renewal that was just answered. A member that has
     /// led since before the renewal, in `term`, took the answer from its own state.
     async fn apply_renewal(&self, term: Option<u64>) -> Result<()> {
+        #[cfg(madsim)]
+        ringfence_probes::plant!(HoldJudgedOnLaggingState => return Ok(()));
         if term.is_some() && term == self.term_as_leader() { Ok(()) } else { self.member().catch_up().await }
     }
 }
@@ -230,6 +234,8 @@ impl HoldCall {
             let waited_ms = claim.granted_wall_ms.saturating_sub(claim.claimed_wall_ms);
             ringfence_metrics::LOCK_WAIT.took(Duration::from_millis(waited_ms));
         }
+        #[cfg(madsim)]
+        ringfence_probes::plant!(HoldValidTooLong => return HoldState::Held { valid_ms: ttl_ms + ttl_ms / 5 });
         // The leader's clock may run faster than the holder's.
         HoldState::Held { valid_ms: ttl_ms - ttl_ms / 100 }
     }
