@@ -68,6 +68,13 @@ pub(super) fn check(facts: &Facts<'_>, findings: &mut Findings) {
         for session in &entry.closed {
             sessions.remove(session);
         }
+        // `opened` lists only a session's first opening, and a late request can open it again.
+        for (session, ttl_ms) in &entry.alive {
+            sessions.entry(*session).or_insert_with(|| {
+                renewed.entry(*session).or_default().push(at);
+                Session { ttl_ms: *ttl_ms, deadline_ms: clock_ms + ttl_ms }
+            });
+        }
     }
     for Renewed { session, sent, acknowledged, .. } in &facts.history.renewals {
         let meanwhile = |at: &Time| sent <= at && at <= acknowledged;
