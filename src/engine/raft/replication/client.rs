@@ -239,6 +239,15 @@ impl Link {
     }
 
     async fn probe(&mut self, probe: &AppendEntriesRequest<TypeConfig>) -> Result<AppendResult<TypeConfig>, RpcError> {
+        // Each founder's first entry has an id of its own, and openraft deletes an entry that
+        // contradicts a probe. If this leader then died, its followers would have no
+        // configuration, and could elect nobody. So start from the beginning, which replaces the
+        // entry in one step.
+        if let Some(first) = probe.prev_log_id.filter(|previous| previous.index == 0)
+            && self.acknowledged.load(Ordering::Relaxed) == 0
+        {
+            return Ok(convert::conflict(first));
+        }
         let Network { pool, reply_timeout, .. } = &self.network;
         let follower = Forwarder { pool, to: self.target, address: &self.address, deadline: *reply_timeout };
         let answer = self.search.probe(&follower, probe).await;
