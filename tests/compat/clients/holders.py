@@ -62,20 +62,22 @@ def share(stage: Stage, seconds: int) -> None:
         stage.cleanups.callback(process.kill)
     disturb(members, seconds)
 
-    # A program reports a try at its end, so ignore the tries that a running one may precede.
+    ended = time.monotonic()
     tries = [[json.loads(line) for line in log.read_text().splitlines()] for log in logs]
     same("the programs without a turn", tries.count([]), 0)
     known = {one["token"] for own in tries for one in own}
+    # A program reports a try at its end, so a later unknown token may be that of a running try.
     last = min(max(one["token"] for one in own) for own in tries)
     holds: list[Any] = [one for own in tries for one in own if one["checked"]]
     holds.sort(key=lambda hold: hold["token"])
     late = claims(members, last) - known
     idle: dict[bool, list[float]] = {False: [], True: []}
-    for before, after in itertools.pairwise(hold for hold in holds if hold["token"] <= last):
+    for before, after in itertools.pairwise(holds):
         if after["began"] <= before["checked"]:
             raise Failed(f"two holds overlap: {before} and {after}")
         is_late = any(before["token"] < token < after["token"] for token in late)
         idle[is_late].append(after["began"] - before["checked"])
+    idle[False].append(ended - holds[-1]["checked"])
     turns = [sum(1 for one in own if one["checked"]) for own in tries]
     print(
         f"{len(holds)} holds, {min(turns)} to {max(turns)} for each program; "
