@@ -1,5 +1,6 @@
 //! Membership changes. They run only on the leader.
 
+mod joint;
 pub mod newcomer;
 pub mod promotion;
 
@@ -10,7 +11,7 @@ use std::{
 
 use openraft::{
     ChangeMembers, ServerState,
-    errors::{ChangeMembershipError, ClientWriteError, PreconditionFailed, RaftError},
+    errors::{ChangeMembershipError, ClientWriteError, RaftError},
     raft::Precondition,
 };
 use openraft_rt::{AsyncRuntime, WatchReceiver};
@@ -23,7 +24,7 @@ use super::{
     handle::{Raft, membership},
     network::pool::Pool,
     runtime::Runtime,
-    types::{Addresses, LogId, StoredMembership, TypeConfig},
+    types::{Addresses, LogId, Payload, StoredMembership, TypeConfig},
 };
 
 /// Maximum replication lag, in entries, at which a learner may be promoted. A learner catches up on
@@ -312,19 +313,28 @@ impl Administrator {
     async fn change_of(&self, configuration: Option<LogId>, change: Change) -> Result<(), AdminError> {
         #[cfg(madsim)]
         ringfence_probes::hooks::happened(ringfence_probes::hooks::Happening::MembersProposed);
-        let unchanged = configuration.map(|at| Precondition::LastMembershipLogId { last_membership_log_id: Some(at) });
-        let changing = self.raft.change_membership_if(change, false, unchanged);
-        match Runtime::timeout(self.timeout, changing).await {
-            Ok(Ok(_)) => Ok(()),
-            // If `expected` is the log id that we passed, another change came first and ours didn't
-            // begin. Any other `expected` comes from openraft's own check between the two steps,
-            // and means that our change is half done.
-            Ok(Err(RaftError::APIError(ClientWriteError::PreconditionFailed(
-                PreconditionFailed::LastMembershipLogIdMismatch { expected, .. },
-            )))) if expected == configuration => Err(AdminError::Busy),
-            Ok(Err(error)) => Err(admin_error(error)),
-            Err(_) => Err(AdminError::Unknown("no quorum in time".to_owned())),
-        }
+        let changing = self.propose_change(configuration, change);
+        let changed = Runtime::timeout(self.timeout, changing).await;
+        changed.unwrap_or_else(|_| Err(AdminError::Unknown("no quorum in time".to_owned())))
+    }
+
+    async fn propose_change(&self, configuration: Option<LogId>, change: Change) -> Result<(), AdminError> {
+        let is_at = |at| Precondition::LastMembershipLogId { last_membership_log_id: at };
+        let first_error = |error| match error {
+            // Another change came first, and this one didn't begin.
+            RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => AdminError::Busy,
+            error => admin_error(error),
+        };
+        let current = self.raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
+        let current = current.map_err(|_| AdminError::Stopped)?;
+        let Some(joint) = joint::before(&current, &change)? else {
+            let changing = self.raft.change_membership_if(change, false, configuration.map(|at| is_at(Some(at))));
+            return changing.await.map(drop).map_err(first_error);
+        };
+        let begun = self.raft.append_membership(joint, Payload::Blank, [is_at(configuration.or(*current.log_id()))]);
+        let begun = begun.await.map_err(first_error)?;
+        let finish = ChangeMembers::AddVoterIds(BTreeSet::new());
+        self.raft.change_membership_if(finish, false, [is_at(Some(begun.log_id))]).await.map(drop).map_err(admin_error)
     }
 }
 
