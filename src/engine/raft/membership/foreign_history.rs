@@ -47,7 +47,9 @@ impl ForeignHistory {
         // Within one history, ordering entries by log id and by index gives the same result. So a
         // different order proves a contradiction.
         let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
-        let has_majority = request.leader_commit.is_some_and(|id| id.index >= committed.index);
+        // Only a commit of this leader's own entry shows that a majority has its history now.
+        let is_own = |id: LogId| id.leader_id.term == request.vote.leader_id.term;
+        let has_majority = request.leader_commit.is_some_and(|id| is_own(id) && id.index >= committed.index);
         request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
         if request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).any(contradicts) {
             self.is_committed.fetch_or(has_majority, Ordering::AcqRel);
@@ -87,6 +89,7 @@ mod tests {
         let history = ForeignHistory::default();
         history.check(&mut request(&[id(2, 10), id(3, 11)]), Some(id(2, 10))).unwrap();
         history.check(&mut request(&[id(1, 8), id(3, 9)]), Some(id(2, 10))).unwrap_err();
+        history.check(&mut request(&[id(1, 10), id(1, 11)]), Some(id(2, 10))).unwrap_err();
         assert!(!history.is_committed());
         history.check(&mut request(&[id(1, 9), id(3, 10)]), Some(id(2, 10))).unwrap_err();
         assert!(history.is_committed());
