@@ -130,15 +130,15 @@ impl Error {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })
     }
 
-    /// Whether the same call will fail however the cluster changes, as with an invalid name. A
-    /// stale token, a missing right and a full cluster aren't permanent, so candidates outlast
-    /// them.
+    /// Whether repeating the call is pointless, as with an invalid name or a missing right. A stale
+    /// token and a full cluster aren't permanent, so candidates outlast them.
     pub fn is_permanent(&self) -> bool {
         match self {
             // The other limits are counts, such as that of sessions.
             Error::Refused { reason, message, .. } if reason == "LIMIT_EXCEEDED" => message.contains(" bytes"),
             Error::Refused { reason, .. } => {
-                reason.starts_with("INVALID_") || matches!(reason.as_str(), "TTL_OUT_OF_RANGE" | "REQUEST_TOO_LARGE")
+                reason.starts_with("INVALID_")
+                    || matches!(reason.as_str(), "FORBIDDEN" | "TTL_OUT_OF_RANGE" | "REQUEST_TOO_LARGE")
             }
             _ => matches!(self, Error::Protocol { .. } | Error::InvalidArgument { .. } | Error::Closed),
         }
