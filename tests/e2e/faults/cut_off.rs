@@ -53,7 +53,10 @@ async fn a_follower_that_is_cut_off_sends_its_clients_away() {
     let cli = Cli::plain(&[follower, leader].map(|id| cluster.node(id).client_address().to_owned()).join(","));
     let status = cli.object(&["cluster", "status"]).await;
     assert_eq!(status["leader"], leader, "the majority's view: {status}");
-    assert!(status["problems"].to_string().contains(&format!("node {follower}: it is cut off")), "{status}");
+    assert!(
+        status["problems"].to_string().contains(&format!("node {follower}: the member can't be reached")),
+        "{status}"
+    );
 
     firewalls[follower as usize - 1].set(Rule::Open);
     readyz_says(&cluster, follower, "ok\n").await;

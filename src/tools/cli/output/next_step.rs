@@ -128,6 +128,8 @@ mod tests {
         "CONSISTENCY_STALE",
         "DEADLINE_EXCEEDED",
         "FAILED_PRECONDITION",
+        "HOLD_STATE_HELD",
+        "HOLD_STATE_LOST",
         "LOCK_HELD",
         "LOCK_MODE_SEMAPHORE",
         "NOT_FOUND",
