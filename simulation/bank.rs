@@ -180,7 +180,6 @@ pub const EXPECTED: &[Expected] = expected! {
     FounderAsksForVotes, Calm, false, ["progress", "raft", "durability"], "A founder asks for votes before it takes part.";
     MinorityFollowerStaysReady, Calm, false, ["agreement"], "The follower of a leader without a majority stays ready.";
     MutedFollowerStaysReady, Calm, false, ["agreement", "progress"], "A follower that can't call its leader stays ready.";
-    PurgedByTwo, Calm, false, ["progress"], "Both openraft and the upkeep decide how far the log is purged.";
     StalledSnapshotAwaited, Calm, false, ["progress"], "A leader waits for a snapshot whose transfer stands still.";
     StartBeforeRelease, Calm, false, ["progress"], "The simulation starts a server before its old tasks have released sled's file.";
     FailingDiskNotExcused, Calm, false, ["progress"], "The simulation expects a server to keep running on a disk that fails.";

@@ -281,8 +281,6 @@ bank! {
     MinorityFollowerStaysReady = "minority-follower-stays-ready",
     /// A follower that can't call its leader stays ready.
     MutedFollowerStaysReady = "muted-follower-stays-ready",
-    /// Both openraft and `purging` decide how far the log is purged.
-    PurgedByTwo = "purged-by-two",
     /// A leader waits for a snapshot whose transfer stands still.
     StalledSnapshotAwaited = "stalled-snapshot-awaited",
     /// The simulation starts a server before its old tasks have released sled's file.

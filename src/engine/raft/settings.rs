@@ -143,9 +143,8 @@ impl NodeSettings {
                 true => SnapshotPolicy::Never,
                 false => SnapshotPolicy::LogsSinceLast(self.snapshot_entries),
             },
-            // Turn off openraft's own purging, so that only `purging` purges. Otherwise openraft
-            // might try to purge up to a lower index than `purging` already has, and openraft
-            // treats that as a bug.
+            // Turn off openraft's own purging: only `purging` knows which entries a member still
+            // needs.
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: self.snapshot_entries.saturating_add(self.keep_entries),
             enable_pre_vote: Some(true),
@@ -155,11 +154,6 @@ impl NodeSettings {
             // `replication::client` raises an alarm about the loss.
             allow_log_reversion: Some(true),
             ..Config::default()
-        };
-        #[cfg(madsim)]
-        let config = match ringfence_probes::plant!(PurgedByTwo) {
-            true => Config { max_in_snapshot_log_to_keep: self.keep_entries, ..config },
-            false => config,
         };
         config.validate().map_err(|error| StartError::Settings(error.to_string()))
     }

@@ -125,7 +125,9 @@ impl Eligibility {
     pub fn changed(&self) -> impl Future<Output = ()> {
         let Inner { free_space, stall, heard, contact_changed, .. } = &*self.inner;
         let (a, b, c, d) = (free_space.changed(), stall.changed(), contact_changed.notified(), heard.changed());
-        async move { drop(select(select(pin!(a), pin!(b)), select(pin!(c), pin!(d))).await) }
+        async move {
+            select(select(pin!(a), pin!(b)), select(pin!(c), pin!(d))).await;
+        }
     }
 
     /// Calls `check` now, and again after each change, until it returns a value. Cancel safe.
