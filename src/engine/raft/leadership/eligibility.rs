@@ -91,6 +91,11 @@ impl Eligibility {
     /// Publishes the policy's judgement of this leader's contact.
     pub fn set_contact(&self, contact: Contact) {
         *self.inner.contact.lock() = contact;
+        self.announce();
+    }
+
+    /// Wakes the tasks that wait for a change of leadership.
+    pub fn announce(&self) {
         self.inner.contact_changed.notify_waiters();
     }
 

@@ -101,7 +101,9 @@ impl Consensus for Node {
                 self.inner.heard.usable(eligibility.leader_heard_during_stall().or(metrics.current_leader));
             return Leadership { term, leader, is_me: false, cut_off: isolation.is_some() };
         }
-        let is_me = eligibility.may_lead();
+        // A lone founder needs no votes, so raft may elect it before it takes part.
+        let is_early = self.is_apart() && metrics.membership_config.voter_ids().eq([metrics.id]);
+        let is_me = eligibility.may_lead() && !is_early;
         let leader =
             if is_me { Some(metrics.id) } else { self.inner.heard.usable(eligibility.leader_heard_during_stall()).0 };
         Leadership { term, leader, is_me, cut_off: eligibility.is_cut_off() }

@@ -316,7 +316,13 @@ impl Node {
             patience: self.inner.settings.silence_max(),
             stopping: self.inner.stopping.clone(),
         };
-        Runtime::spawn(founder.run());
+        let lone = (founder.founders.len() == 1).then(|| self.inner.eligibility.clone());
+        Runtime::spawn(async move {
+            founder.run().await;
+            if let Some(eligibility) = lone {
+                eligibility.announce();
+            }
+        });
         Runtime::spawn(self.inner.meeting.clone().run());
         Ok(())
     }
