@@ -97,7 +97,8 @@ STEPS = [
     verify("programs", TOOLS, "same_features", "*Cargo.toml Cargo.lock"),
     verify("versus", NATIVE, "versus", "src/tools/versus/", after="install"),
     verify("languages", TOOLS, "scripts/languages check",
-           f"{SUITES} scripts/orders/ docs/languages.md docs/examples/ tests/compat/clients/stubs/"),
+           f"{SUITES} scripts/orders/ docs/languages.md docs/examples/ "
+           "tests/compat/clients/stubs/"),
     verify("packages", TOOLS, "scripts/packages check", f"{PACKAGES} tests/compat/clients/"),
     verify("page", TOOLS, "scripts/page check", f"{PAGE} scripts/orders/page/"),
     verify("manual", TOOLS, "scripts/manual check",

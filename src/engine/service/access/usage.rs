@@ -38,7 +38,7 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const COUNT_SHARE: u32 = 100;
 /// Bytes of the number at the end of a sequential key.
 const NUMBER_BYTES: i64 = 20;
-/// [Unlocks](upkeep) may double a full quota, and add this amount.
+/// [Unlocks](lock_writes) may double a full quota, and add this amount.
 const UPKEEP_RESERVE: Amount = Amount { keys: 1024, bytes: 1 << 20 };
 
 /// A number of keys, and the bytes of their names, values and ACLs. It can also be the difference
