@@ -127,7 +127,8 @@ def clients(names: list[str]) -> dict[str, str]:
     alone |= {title: waiting.pop(title) for title in list(waiting) if "in_turns" in title}
     if commands and "storm" in parts:
         alone["storm"] = partial(storm.quick, list(commands))
-    return results | run(busy, 3) | run(alone, 1) | run(waiting, 10)
+    # On two processors, more clusters at once starve each other, and lose their leases.
+    return results | run(busy, 3) | run(alone, 1) | run(waiting, 5)
 
 
 def bench(stage: Stage, count: int) -> None:
