@@ -30,8 +30,8 @@ impl ForeignHistory {
         self.is_committed.load(Ordering::Acquire)
     }
 
-    /// Checks a request against the follower's `committed` entry. If the request's commit index
-    /// contradicts that entry, removes the commit index from the request.
+    /// Checks a request against the follower's `committed` entry. Removes the request's commit
+    /// index if it contradicts that entry, or may not be in the leader's own log.
     ///
     /// # Errors
     /// If the request's entries contradict the committed ones.
@@ -40,6 +40,11 @@ impl ForeignHistory {
         request: &mut AppendEntriesRequest<TypeConfig>,
         committed: Option<LogId>,
     ) -> Result<(), Status> {
+        let term = request.vote.leader_id.term;
+        let is_own = |id: LogId| id.leader_id.term == term;
+        // Until its first commit, an openraft leader repeats the commit index that it last heard,
+        // even if it refused that history. A follower would take that id for its own entry's.
+        request.leader_commit = request.leader_commit.filter(|id| is_own(*id) || ids(request).any(|sent| sent == *id));
         // Let a deposed leader's request through: raft answers it with the higher vote.
         let Some(committed) = committed.filter(|committed| committed.leader_id <= request.vote.leader_id) else {
             return Ok(());
@@ -48,15 +53,19 @@ impl ForeignHistory {
         // different order proves a contradiction.
         let contradicts = |id: LogId| id.cmp(&committed) != id.index.cmp(&committed.index);
         // Only a commit of this leader's own entry shows that a majority has its history now.
-        let is_own = |id: LogId| id.leader_id.term == request.vote.leader_id.term;
         let has_majority = request.leader_commit.is_some_and(|id| is_own(id) && id.index >= committed.index);
         request.leader_commit = request.leader_commit.filter(|id| !contradicts(*id));
-        if request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).any(contradicts) {
+        if ids(request).any(contradicts) {
             self.is_committed.fetch_or(has_majority, Ordering::AcqRel);
             return Err(Status::failed_precondition("the leader's log contradicts this member's committed entries"));
         }
         Ok(())
     }
+}
+
+/// Returns the ids of the entries that a request names.
+fn ids(request: &AppendEntriesRequest<TypeConfig>) -> impl Iterator<Item = LogId> {
+    request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id))
 }
 
 #[cfg(test)]
@@ -95,8 +104,13 @@ mod tests {
         assert!(history.is_committed());
     }
 
-    fn ids(request: &AppendEntriesRequest<TypeConfig>) -> Vec<LogId> {
-        request.prev_log_id.into_iter().chain(request.entries.iter().map(|entry| entry.log_id)).collect()
+    #[test]
+    fn an_earlier_leaders_commit_index_counts_only_with_its_entry() {
+        for (commit, counts) in [(id(2, 11), false), (id(2, 10), true), (id(3, 12), true)] {
+            let mut sent = AppendEntriesRequest { leader_commit: Some(commit), ..request(&[id(2, 10), id(3, 11)]) };
+            check(&mut sent, Some(id(2, 10))).unwrap();
+            assert_eq!(sent.leader_commit, counts.then_some(commit));
+        }
     }
 
     #[test]
@@ -105,7 +119,10 @@ mod tests {
         for (from, to) in (0..5).flat_map(|from| (from..5).map(move |to| (from, to))) {
             let mut sent = request(&history[from..=to]);
             check(&mut sent, Some(id(2, 10))).unwrap();
-            assert_eq!((ids(&sent), sent.leader_commit), (history[from..=to].to_vec(), Some(history[to])));
+            assert_eq!(
+                (ids(&sent).collect::<Vec<_>>(), sent.leader_commit),
+                (history[from..=to].to_vec(), Some(history[to]))
+            );
         }
     }
 
