@@ -71,8 +71,8 @@ export class Election {
   async *lead(options: LeadOptions = {}): AsyncGenerator<Term, void> {
     const { signal, ...rest } = checked(options);
     const args = { ...rest, on: this.on, name: this.name };
-    for (;;) {
-      const grant = await callUntil<Grant>("campaign", args, signal);
+    for (let hasLed = false; ; hasLed = true) {
+      const grant = await callUntil<Grant>("campaign", { ...args, hasLed }, signal);
       if (grant === null) return;
       const term = new Term(grant, this.on, signal);
       entryOf(term).inBlock = true;

@@ -105,6 +105,7 @@ class Election:
         options |= dict(priority=priority, yield_after=yield_after)
         while True:
             term = Term("campaign", self._target, on_lost, interrupt, **options)
+            options["has_led"] = True
             try:
                 try:
                     if not term._take():

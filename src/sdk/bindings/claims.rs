@@ -123,8 +123,9 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
             lock = lock.priority(u16::try_from(priority).map_err(too_high)?);
         }
         let yield_after = arguments.optional(arguments.spelt("yield_after", "yieldAfter"), Arguments::duration)?;
+        let has_led = arguments.flag(arguments.spelt("has_led", "hasLed"))?;
         arguments.finish()?;
-        let guard = connection.while_open(acquire_through_outages(&name, lock)).await?;
+        let guard = connection.while_open(acquire_through_outages(&name, lock, has_led)).await?;
         Result::Ok(Hold::start(
             connection,
             None,
@@ -134,11 +135,11 @@ pub async fn campaign(mut arguments: Arguments) -> Result<Value> {
     elected.await.or_else(null_if_closed)
 }
 
-async fn acquire_through_outages(name: &[u8], lock: Lock) -> Result<Box<LockGuard>> {
-    let mut reported = None;
+async fn acquire_through_outages(name: &[u8], lock: Lock, has_led: bool) -> Result<Box<LockGuard>> {
+    let (began, mut reported) = (Instant::now(), None);
     loop {
         match lock.clone().acquire().await {
-            Err(error) if !error.is_permanent() => {
+            Err(error) if !error.ends_campaign(if has_led { Duration::MAX } else { began.elapsed() }) => {
                 if reported.is_none_or(|at: Instant| at.elapsed() > REPORT_PAUSE) {
                     tracing::warn!(election = ?String::from_utf8_lossy(name), %error, "the candidate tries again");
                     reported = Some(Instant::now());

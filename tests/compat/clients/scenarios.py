@@ -585,6 +585,22 @@ def new_password(stage: Stage) -> None:
 
 
 @rule(13)
+def withdrawn_right(stage: Stage) -> None:
+    members = stage.cluster()
+    members.start()
+    members.add_user("app", "--lock * --read *")
+    members.enforce_roles()
+    stage.connect(members, RINGFENCE_CREDENTIALS=str(members.login("app")))
+    stage.each(lambda one: one.hold("lead"))
+    members.cli("role", "put", "app", "--read", "*")
+    stage.each(lambda one: rob(one, "lead"))
+    stage.each(lambda one: one.send("finish", "lead"))
+    time.sleep(3)
+    members.cli("role", "put", "app", "--lock", "*", "--read", "*")
+    stage.each(lambda one: one.expect("lead", "acquired"))
+
+
+@rule(13)
 def renewed_certificate(stage: Stage) -> None:
     members = stage.cluster()
     members.require_certificates()

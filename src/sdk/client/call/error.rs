@@ -1,6 +1,6 @@
 //! The client's errors, grouped by what the caller can do about them.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use super::ids::{Revision, SessionId, Token};
 
@@ -130,15 +130,17 @@ impl Error {
         matches!(self, Error::Unavailable { .. } | Error::Timeout { .. } | Error::LockHeld { .. })
     }
 
-    /// Whether repeating the call is pointless, as with an invalid name or a missing right. A stale
-    /// token and a full cluster aren't permanent, so candidates outlast them.
-    pub fn is_permanent(&self) -> bool {
+    /// Whether a candidate gives up at this error, as with an invalid name. It outlasts a stale
+    /// token and a full cluster. A missing right is a mistake only in a campaign's first five
+    /// seconds: later, somebody is probably changing the roles. `age` is the time since the
+    /// campaign began, or [`Duration::MAX`] once the candidate has led.
+    pub fn ends_campaign(&self, age: Duration) -> bool {
         match self {
+            Error::Refused { reason, .. } if reason == "FORBIDDEN" => age < Duration::from_secs(5),
             // The other limits are counts, such as that of sessions.
             Error::Refused { reason, message, .. } if reason == "LIMIT_EXCEEDED" => message.contains(" bytes"),
             Error::Refused { reason, .. } => {
-                reason.starts_with("INVALID_")
-                    || matches!(reason.as_str(), "FORBIDDEN" | "TTL_OUT_OF_RANGE" | "REQUEST_TOO_LARGE")
+                reason.starts_with("INVALID_") || matches!(reason.as_str(), "TTL_OUT_OF_RANGE" | "REQUEST_TOO_LARGE")
             }
             _ => matches!(self, Error::Protocol { .. } | Error::InvalidArgument { .. } | Error::Closed),
         }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::Stream;
 use parking_lot::Mutex;
 use ringfence_proto::{claims::priority_suffix, v1};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     observable::Observable,
@@ -107,8 +107,8 @@ pub enum LatchState {
 }
 
 /// A candidate that campaigns until it is closed or dropped. If the latch loses its leadership or
-/// its claim, it campaigns again with a new session. Only a [permanent](Error::is_permanent) error
-/// ends it. It logs other errors, and [`LeaderLatch::obstacle`] returns them.
+/// its claim, it campaigns again with a new session. Only [a mistake](Error::ends_campaign) ends
+/// it. It logs other errors, and [`LeaderLatch::obstacle`] returns them.
 ///
 /// Leadership ends with the session's lease; see [`Session::remaining`]. The lease ends in the
 /// client before it ends in the cluster. So two latches never lead at once, as long as clock rates
@@ -324,13 +324,17 @@ async fn run_candidate(shared: Arc<Shared>) {
 /// Campaigns repeatedly, and returns the first error that a retry can't fix.
 async fn campaign_forever(shared: &Shared) -> Error {
     let mut backoff = Backoff::new(&shared.client.dispatcher().retry);
+    let (began, mut has_led) = (Instant::now(), false);
     loop {
         let ended = caught(campaign_once(shared)).await.and_then(|ended| ended);
         // End the old leadership before the next session is opened.
         shared.advance(Candidacy::Waiting);
         match ended {
-            Ok(()) => backoff.reset(),
-            Err(error) if error.is_permanent() => return error,
+            Ok(()) => {
+                has_led = true;
+                backoff.reset();
+            }
+            Err(error) if error.ends_campaign(if has_led { Duration::MAX } else { began.elapsed() }) => return error,
             Err(error) => {
                 let earlier = shared.obstacle.lock().replace(error.clone());
                 if earlier.is_none_or(|earlier| earlier.kind() != error.kind()) {

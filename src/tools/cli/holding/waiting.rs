@@ -149,7 +149,8 @@ impl Wait<'_> {
     /// made a mistake.
     fn refused(&self, error: Error) -> Miss {
         let is_candidate = self.request.noun == Noun::Leadership && self.context.was_answered();
-        if is_candidate && matches!(error, Error::Refused { .. } | Error::Untrusted { .. }) && !error.is_permanent() {
+        let is_refusal = matches!(error, Error::Refused { .. } | Error::Untrusted { .. });
+        if is_candidate && is_refusal && !error.ends_campaign(self.began.elapsed()) {
             return Miss::Refused(error);
         }
         Miss::Fatal(self.not_granted(error))
