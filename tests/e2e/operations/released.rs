@@ -21,6 +21,7 @@ const LEVEL_1: &str = "628441e";
 const LEVEL_2: &str = "72fe5b4";
 const LEVEL_3: &str = "c3e6907";
 const LEVEL_4: &str = "3c850d2";
+const LEVEL_5: &str = "083166d";
 
 fn stored(commit: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../data/released").join(commit).join(name)
@@ -144,17 +145,26 @@ async fn a_directory_and_a_backup_of_level_3() {
     }
 }
 
-#[tokio::test]
-async fn a_directory_and_a_backup_of_level_4() {
-    let (started, restored) = (started_on_directory(LEVEL_4).await, restored(LEVEL_4).await);
+/// Checks a sample that has one waiter, which a restore drops.
+async fn keeps_keys_and_owners(commit: &str, waiter: u64, owners: [(&str, u64); 3]) {
+    let (started, restored) = (started_on_directory(commit).await, restored(commit).await);
     let mut keys = Cli::of(&started).objects(&["kv", "list"]).await;
-    assert_same_keys(LEVEL_4, &keys);
-    // A restore drops the waiter.
-    keys.retain(|key| key["create_revision"] != 130);
+    assert_same_keys(commit, &keys);
+    keys.retain(|key| key["create_revision"] != waiter);
     assert_eq!(Cli::of(&restored).objects(&["kv", "list"]).await, keys);
     for cluster in [started, restored] {
-        for (name, token) in [("held", 128), ("chief", 129), ("plain", 131)] {
+        for (name, token) in owners {
             assert!(cluster.raw(1).owns(name, token).await.unwrap(), "{name}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_level_4() {
+    keeps_keys_and_owners(LEVEL_4, 130, [("held", 128), ("chief", 129), ("plain", 131)]).await;
+}
+
+#[tokio::test]
+async fn a_directory_and_a_backup_of_level_5() {
+    keeps_keys_and_owners(LEVEL_5, 138, [("early", 6), ("held", 137), ("chief", 139)]).await;
 }
