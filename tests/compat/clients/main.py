@@ -22,7 +22,7 @@ from cluster import Failed
 from drivers import Stage, same
 from members import output
 from scenarios import SCENARIOS
-from workshop import Unavailable, skip
+from workshop import Unavailable, recall, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 RULES = [str(number) for number in range(1, 15)]
@@ -31,6 +31,9 @@ CONTROLS = {"1-cut_off": "beside a successor", "3-forced_release": "never report
 # The manual's holder on generated stubs keeps rules 1 to 8. It has no watches.
 FOR_STUBS = re.compile(
     r"[12568]-.*|3-forced_release.*|4-(hung_member|narrow_link|rolling_restart)|7-place_in.*"
+)
+THREE_MEMBERS = re.compile(
+    r"election|4-(hung_member( |_behind_(nginx|haproxy))|narrow_link|rolling_restart)|7-|10-"
 )
 Tests = dict[str, Callable[[], object]]
 
@@ -76,6 +79,7 @@ def run_one(title: str, test: Callable[[], object]) -> str:
             f"FAILED: {title}: {why if isinstance(why, Failed) else traceback.format_exc()}",
             flush=True,
         )
+        recall(f"failed: {title}: {' '.join(str(why).split())[-600:]}")
         return "failed"
     print(f"ok: {title}, {time.monotonic() - begun:.0f} s", flush=True)
     return "passed"
@@ -127,8 +131,12 @@ def clients(names: list[str]) -> dict[str, str]:
     alone |= {title: waiting.pop(title) for title in list(waiting) if "in_turns" in title}
     if commands and "storm" in parts:
         alone["storm"] = partial(storm.quick, list(commands))
-    # On two processors, more clusters at once starve each other, and lose their leases.
-    return results | run(busy, 3) | run(alone, 1) | run(waiting, 5)
+    results |= run(busy, 3) | run(alone, 1)
+    # On two processors, more members at once starve each other, and lose their leases.
+    large = {title: waiting.pop(title) for title in list(waiting) if THREE_MEMBERS.match(title)}
+    with ThreadPoolExecutor() as pool:
+        beside = pool.submit(run, large, 2)
+        return results | run(waiting, 2) | beside.result()
 
 
 def bench(stage: Stage, count: int) -> None:

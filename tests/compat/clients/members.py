@@ -18,6 +18,7 @@ from cluster import PATIENCE_S, Failed, reserve_port
 from proxy import Proxy
 
 T = TypeVar("T")
+OUTCOME_UNKNOWN = 499
 
 
 def until(what: str, probe: Callable[[], T | None]) -> T:
@@ -128,10 +129,12 @@ class Members:
 
     def api(self, method: str, path: str) -> Any:
         """Calls the HTTP API, and waits out an election."""
+        # The operator's only POSTs open a session or acquire a lock, and can be repeated.
+        unsure = OUTCOME_UNKNOWN if method == "POST" else None
 
         def attempt() -> tuple[int, bytes] | None:
             status, body = self.request(next(iter(self.processes)), method, f"/v1/{path}")
-            return (status, body) if status < 500 else None
+            return (status, body) if status < 500 and status != unsure else None
 
         status, body = until(f"{path} has an answer", attempt)
         if status >= 300:

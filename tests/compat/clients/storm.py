@@ -34,8 +34,10 @@ def other(protocol: str) -> list[str]:
     return [str(place / "venv/bin/python"), str(builds.HERE / "storm_drivers.py"), protocol]
 
 
+# The holder on generated stubs has no watches.
+LIBRARIES = [name for name in builds.DRIVERS if name != "stubs"]
 HOLDERS: dict[str, Callable[[], list[str]]] = {
-    **builds.DRIVERS,
+    **{name: builds.DRIVERS[name] for name in LIBRARIES},
     "rust": rust,
     # The race detector would take most of the CPU time.
     "go": lambda: builds.go("driver"),
@@ -221,7 +223,7 @@ def main() -> None:
     kinds.add_argument("--compare", action="store_true", help="first run a tenth of the size")
     kinds.add_argument("--quick", action="store_true", help="CI's small storm, at its own scale")
     options = parser.parse_args()
-    clients = list(builds.DRIVERS) if options.holder == "all" else [options.holder]
+    clients = LIBRARIES if options.holder == "all" else [options.holder]
     builds.WORK.mkdir(parents=True, exist_ok=True)
     try:
         commands = {client: HOLDERS[client]() for client in clients}

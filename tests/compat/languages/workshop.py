@@ -30,12 +30,17 @@ class Broken(Exception):
     """What the page says doesn't work."""
 
 
-def skip(reason: str) -> None:
-    """Reports a test that can't run. `scripts/test` lists it again at its end."""
-    print(f"skipped: {reason}", flush=True)
+def recall(line: str) -> None:
+    """Has `scripts/test` print this line at its end."""
     if report := os.environ.get("TEST_REPORT"):
         with open(report, "a", encoding="utf-8") as file:
-            print(f"skipped: {reason}", file=file)
+            print(line, file=file)
+
+
+def skip(reason: str) -> None:
+    """Reports a test that can't run."""
+    print(f"skipped: {reason}", flush=True)
+    recall(f"skipped: {reason}")
 
 
 def need(*tools: str) -> None:
