@@ -187,7 +187,24 @@ async fn a_holder_needs_the_right_to_lock_and_outlives_its_password() {
     assert_eq!(refusal(ask(&bob, first("l", 8)).await).1, "UNIDENTIFIED");
     assert_eq!(ask(&bob, again.clone()).await.unwrap().state(), HoldState::Held);
     admin.text(&["role", "put", "bob", "--lock", "other"]).await;
-    ask(&bob, again).await.unwrap_err();
+    ask(&bob, again.clone()).await.unwrap_err();
+    let held = LockHoldRequest { state: HoldState::Held.into(), wait_ms: 1, ..again.clone() };
+    assert_eq!(ask(&bob, held).await.unwrap().state(), HoldState::Held, "a held lock stays held");
+
+    let waiting = ask(&eve, first("l", 9)).await.unwrap();
+    let revoked = async {
+        admin.text(&["role", "put", "eve", "--lock", "other"]).await;
+        admin.text(&["lock", "release", "l", "--force", "--token", &again.token.to_string()]).await;
+    };
+    let waits = async {
+        loop {
+            match ask(&eve, next("l", &waiting)).await {
+                Ok(answer) if answer.state() == HoldState::Waiting => {}
+                ended => return ended,
+            }
+        }
+    };
+    assert_eq!(refusal(tokio::join!(waits, revoked).0).1, "FORBIDDEN");
 }
 
 #[tokio::test]

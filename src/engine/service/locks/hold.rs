@@ -151,12 +151,8 @@ impl Service {
 
     /// Renews the session, and waits until the claim's state is news to the holder.
     async fn keep_claim(&self, call: &HoldCall, token: Token, arrived: Instant) -> Result<HoldState> {
-        let (member, id, need) = (self.member(), call.session.id, Need::Lock(Span::Key(call.name.clone())));
-        // Check only the caller's roles. As with any renewal, an expired login loses no lock.
-        if member.replica.rules().enforced && !self.principal().has(&member.replica, &need) {
-            member.catch_up().await?;
-            self.check_locally(&need)?;
-        }
+        let (member, id) = (self.member(), call.session.id);
+        self.check_waiter(call).await?;
         let term = self.term_as_leader();
         let [Some(ttl_ms)] = self.renew(vec![id]).await?[..] else { return Ok(HoldState::SessionEnded) };
         self.apply_renewal(term).await?;
@@ -173,6 +169,7 @@ impl Service {
             drop(state);
             call.check_claim(&view)?;
             if is_over || call.was_owner != Some(view.owner) {
+                self.check_waiter(call).await?;
                 return Ok(call.report(&view, ttl_ms));
             }
             let Some(signal) = &mut signal else {
@@ -187,6 +184,18 @@ impl Service {
                 () = signal.raised() => false,
             };
         }
+    }
+
+    /// Refuses a waiter whose roles lack the right to its lock. A held lock stays held, and an
+    /// expired login loses none, as with any renewal.
+    async fn check_waiter(&self, call: &HoldCall) -> Result<()> {
+        let (member, need) = (self.member(), Need::Lock(Span::Key(call.name.clone())));
+        let has_right = !member.replica.rules().enforced || self.principal().has(&member.replica, &need);
+        if has_right || call.was_owner == Some(true) {
+            return Ok(());
+        }
+        member.catch_up().await?;
+        self.check_locally(&need)
     }
 
     fn term_as_leader(&self) -> Option<u64> {
