@@ -8,8 +8,8 @@
 //! - The router avoids a failed member for a period that doubles with each failure. If all members
 //!   are being avoided, the router picks the member whose period ends first.
 //! - A member of another cluster is tried last.
-//! - Behind a balancer, the members' own addresses may be out of reach. The router skips one that
-//!   has failed and has never answered, until the search for the leader gets an answer there.
+//! - Behind a balancer, the members' own addresses may be out of reach. The router skips one until
+//!   the search for the leader gets an answer there. Only the leader's gets one attempt before that.
 //! - If members name different leaders, the router believes the member with the higher Raft term.
 
 use std::time::Duration;
@@ -85,8 +85,9 @@ impl Router {
         let leader = self.leader.as_ref().filter(|_| toward == Toward::Leader);
         let at_leader = self.nodes.iter().find(|node| Some(&node.address) == leader);
         let ring = self.nodes[self.home..].iter().chain(&self.nodes[..self.home]);
+        let is_worth_a_try = |node: &Node| Some(&node.address) == leader && node.failures == 0;
         let is_out_of_reach =
-            |node: &Node| !node.seed && !node.has_answered && node.failures > 0 && self.has_balancer();
+            |node: &Node| !node.seed && !node.has_answered && !is_worth_a_try(node) && self.has_balancer();
         let is_open = |node: &&Node| !tried.contains(&node.address) && !is_out_of_reach(node);
         let open: Vec<&Node> = at_leader.into_iter().chain(ring).filter(is_open).collect();
         let awake = open.iter().find(|node| !node.foreign && !node.rests(now));
@@ -281,11 +282,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn behind_a_balancer_an_address_that_never_answered_costs_one_attempt() {
+    async fn behind_a_balancer_only_the_leaders_unproven_address_costs_an_attempt() {
         let now = Instant::now();
         let mut router = Router::new(addresses(&["balancer"]), 0);
         router.answered_from(&at("balancer"), Origin::Own, now);
-        router.learn(1, addresses(&["a"]), Some(at("a")));
+        router.learn(1, addresses(&["a", "b"]), Some(at("a")));
+        assert_eq!(pick(&router, Toward::Home, &["balancer"], now), None);
         assert_eq!(pick(&router, Toward::Leader, &[], now), Some(at("a")));
         router.failed(&at("a"), now);
         assert_eq!(pick(&router, Toward::Leader, &["balancer"], now + REST_MAX), None);

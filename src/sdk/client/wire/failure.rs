@@ -11,6 +11,9 @@ pub(crate) const NO_ANSWER: &str = "no answer in time";
 /// The start of tonic's message for a plain HTTP response.
 const NO_GRPC: &str = "grpc-status header missing";
 
+/// Precedes the HTTP status in tonic's message for a body that isn't gRPC, such as an error page.
+const NO_GRPC_BODY: &str = "while receiving response with status: ";
+
 /// tonic's message for a timed-out call, which has the code `Cancelled`.
 const TIMEOUT_EXPIRED: &str = "Timeout expired";
 
@@ -19,6 +22,9 @@ const TIMEOUT_EXPIRED: &str = "Timeout expired";
 pub(crate) fn describe(status: &Status, connected: bool) -> String {
     let cause = sources(status).last().map(ToString::to_string);
     let timed_out = status.code() == Code::DeadlineExceeded || status.message() == TIMEOUT_EXPIRED;
+    if let Some((_, http)) = status.message().split_once(NO_GRPC_BODY) {
+        return format!("the answer isn't gRPC, and has the HTTP status {http}");
+    }
     match cause {
         _ if timed_out => NO_ANSWER.to_owned(),
         Some(cause) if !connected => format!("no connection: {cause}"),
@@ -69,5 +75,11 @@ mod tests {
     fn an_answer_without_grpc_names_the_ports_that_it_may_come_from() {
         let answer = Status::new(Code::Unknown, "grpc-status header missing, mapped from HTTP status code 404");
         assert!(describe(&answer, true).contains("404; this may be the port of /readyz"));
+    }
+
+    #[test]
+    fn a_proxys_error_page_is_named_by_its_status() {
+        let page = Status::internal("invalid compression flag: 60 while receiving response with status: 502");
+        assert_eq!(describe(&page, true), "the answer isn't gRPC, and has the HTTP status 502");
     }
 }
