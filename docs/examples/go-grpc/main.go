@@ -38,10 +38,12 @@ func work(token uint64) {
 
 // call tries the members in turn, until one answers.
 func call(send func(context.Context, *grpc.ClientConn) error) {
-	for timeout := time.Second; ; timeout = min(timeout+time.Second, 4*time.Second) {
+	for waited := time.Duration(0); ; {
+		sent, timeout := time.Now(), min(max(time.Second, waited*3/2), 4*time.Second)
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		err := send(ctx, members[0])
 		cancel()
+		waited = time.Since(sent)
 		switch status.Code(err) {
 		case codes.OK, codes.NotFound:
 			return

@@ -1,6 +1,6 @@
 import secrets
 import threading
-import time
+from time import monotonic, sleep
 
 import grpc
 
@@ -13,14 +13,14 @@ class Hold(threading.Thread):
     def __init__(self, members: list[grpc.Channel], name: str, ttl_ms: int = 10_000, value: bytes = b"") -> None:
         super().__init__(daemon=True)
         self.request = lock_pb2.LockHoldRequest(name=name, holder_id=secrets.randbits(63), ttl_ms=ttl_ms, value=value)
-        self.members, self.valid_until, self.over, self.timeout = members, 0.0, False, 1
+        self.members, self.valid_until, self.over, self.timeout = members, 0.0, False, 1.0
 
     def held(self) -> bool:
-        return not self.over and time.monotonic() < self.valid_until
+        return not self.over and monotonic() < self.valid_until
 
     def run(self) -> None:
         while True:
-            member, sent = self.members[0], time.monotonic()
+            member, sent = self.members[0], monotonic()
             try:
                 if self.over:
                     close = session_pb2.SessionCloseRequest(session_id=self.request.holder_id)
@@ -36,5 +36,5 @@ class Hold(threading.Thread):
                     return
                 if error.code().name in FINAL:
                     raise
-                self.members, self.timeout = [*self.members[1:], member], min(self.timeout + 1, 4)
-                time.sleep(0.05)
+                self.members, self.timeout = [*self.members[1:], member], min(max(1, (monotonic() - sent) * 1.5), 4)
+                sleep(0.05)

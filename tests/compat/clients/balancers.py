@@ -21,18 +21,25 @@ FILES = {
 OPTIONS = {"haproxy": ["-db", "-f"], "nginx": ["-e", "stderr", "-p", ".", "-c"]}
 
 
-def hidden_cluster(stage: Stage, count: int) -> Members:
-    """Starts members whose own addresses are out of the clients' reach."""
+def hidden_cluster(stage: Stage, count: int, plain: bool = False) -> Members:
+    """Starts members whose own addresses are out of the clients' reach.
+
+    With `plain`, they have their default timeouts, and the suite's own proxy is left out.
+    """
     members = stage.cluster(count)
+    if plain:
+        members.flags, members.proxy.addresses = [], members.endpoints.split(",")
     members.advertised = [f"127.0.0.1:{reserve_port(stage.cleanups)}" for _ in members.all]
     members.start()
     return members
 
 
-def begin_behind(stage: Stage, program: str, timeout_s: int) -> tuple[Members, str]:
+def begin_behind(
+    stage: Stage, program: str, timeout_s: int, plain: bool = False
+) -> tuple[Members, str]:
     """Returns the members and the proxy's address. The proxy cuts silent calls at the timeout."""
     need(program)
-    members, port = hidden_cluster(stage, 3), reserve_port(stage.cleanups)
+    members, port = hidden_cluster(stage, 3, plain), reserve_port(stage.cleanups)
     address = f"127.0.0.1:{port}"
     [text] = re.findall(rf"```{program}\n(.*?)```", MANUAL.read_text(), re.DOTALL)
     for number, real in zip((1, 2, 3, 9), [*members.proxy.addresses, address], strict=True):

@@ -52,7 +52,7 @@ def claims(members: Members, before: int) -> set[int]:
 
 
 def share(stage: Stage, seconds: int) -> None:
-    members, address = begin_behind(stage, "haproxy", timeout_s=50)
+    members, address = begin_behind(stage, "haproxy", timeout_s=50, plain=True)
     logs = [stage.directory / f"holder{number}.log" for number in range(PROGRAMS)]
     for log in logs:
         with log.open("w") as out:

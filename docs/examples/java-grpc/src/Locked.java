@@ -1,5 +1,5 @@
 import static io.grpc.Status.Code.*;
-import static java.util.concurrent.TimeUnit.SECONDS;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
 
 import io.grpc.*;
 import java.security.SecureRandom;
@@ -28,14 +28,16 @@ public class Locked {
     }
 
     /** Tries the members in turn, until one answers. */
-    static void call(BiConsumer<Channel, Integer> send) throws InterruptedException {
-        for (int timeout = 1; ; timeout = Math.min(timeout + 1, 4)) {
+    static void call(BiConsumer<Channel, Long> send) throws InterruptedException {
+        for (long timeout = 1000; ; ) {
+            long sent = System.nanoTime();
             try {
                 send.accept(members.get(0), timeout);
                 return;
             } catch (StatusRuntimeException error) {
                 if (error.getStatus().getCode() == NOT_FOUND) return;
                 if (FINAL.contains(error.getStatus().getCode())) throw error;
+                timeout = Math.min(Math.max(1000, (System.nanoTime() - sent) / 1_000_000 * 3 / 2), 4000);
                 members.get(0).resetConnectBackoff();
                 Collections.rotate(members, 1);
                 Thread.sleep(50);
@@ -53,7 +55,8 @@ public class Locked {
         while (request.getState() != HoldState.HOLD_STATE_LOST && (work == null || work.isAlive())) {
             call((member, timeout) -> {
                 long sent = System.nanoTime();
-                var answer = LockGrpc.newBlockingStub(member).withDeadlineAfter(timeout, SECONDS).hold(request.build());
+                var answer = LockGrpc.newBlockingStub(member)
+                    .withDeadlineAfter(timeout, MILLISECONDS).hold(request.build());
                 validUntil = sent + answer.getValidMs() * 1_000_000;
                 request.setToken(answer.getToken()).setState(answer.getState());
             });
@@ -65,6 +68,7 @@ public class Locked {
         }
         work.join();
         var close = SessionCloseRequest.newBuilder().setSessionId(request.getHolderId()).build();
-        call((member, timeout) -> SessionGrpc.newBlockingStub(member).withDeadlineAfter(timeout, SECONDS).close(close));
+        call((member, timeout) -> SessionGrpc.newBlockingStub(member)
+            .withDeadlineAfter(timeout, MILLISECONDS).close(close));
     }
 }
