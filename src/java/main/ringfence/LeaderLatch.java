@@ -18,6 +18,7 @@ import org.slf4j.LoggerFactory;
 /** A candidate that campaigns until it is closed, through any loss, outage or refusal. */
 public final class LeaderLatch implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(LeaderLatch.class);
+  private static final Executor OWN_THREAD = Runnable::run;
 
   /** The stages of a latch's life. */
   public enum State {
@@ -103,7 +104,7 @@ public final class LeaderLatch implements AutoCloseable {
 
   /** Adds a listener, which runs on the latch's own thread. Add it before {@link #start}. */
   public void addListener(LeaderLatchListener listener) {
-    addListener(listener, Runnable::run);
+    addListener(listener, OWN_THREAD);
   }
 
   /**
@@ -242,11 +243,11 @@ public final class LeaderLatch implements AutoCloseable {
               }
             }
           };
-      try {
-        subscriber.executor.execute(once);
-        Limit.of(Duration.ofNanos(lock.session.ttlNanos)).awaitUninterruptibly(begun);
-      } catch (RuntimeException rejection) {
-        LOG.debug("an executor of the leader latch {} rejected a call", id, rejection);
+      if (subscriber.executor == OWN_THREAD) {
+        once.run();
+      } else {
+        Ending rejected = submit(subscriber.executor, once);
+        Limit.of(Duration.ofNanos(lock.session.ttlNanos), rejected).awaitUninterruptibly(begun);
       }
       if (!begun.isDone()) {
         LOG.warn("the leader latch {} calls a listener itself, because its executor didn't", id);
@@ -255,6 +256,24 @@ public final class LeaderLatch implements AutoCloseable {
       done.acquireUninterruptibly();
       Thread.interrupted();
     }
+  }
+
+  /** Uses a new thread, because a full executor may block. The result ends at a rejection. */
+  private Ending submit(Executor executor, Runnable call) {
+    var rejected = new Ending();
+    Consumer<Throwable> reject =
+        error -> {
+          rejected.end("the call was rejected");
+          LOG.debug("an executor of the leader latch {} rejected a call", id, error);
+        };
+    try {
+      Thread thread = Calls.daemon("listener", () -> executor.execute(call));
+      thread.setUncaughtExceptionHandler((failed, error) -> reject.accept(error));
+      thread.start();
+    } catch (OutOfMemoryError noThread) {
+      reject.accept(noThread);
+    }
+    return rejected;
   }
 
   private void hear(LeaderLatchListener listener, Consumer<LeaderLatchListener> news) {

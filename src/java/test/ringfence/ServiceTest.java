@@ -137,19 +137,25 @@ class ServiceTest {
         call -> {
           throw new RejectedExecutionException();
         };
-    var calls = new AtomicInteger();
-    for (Executor drops : List.of(rejects, call -> {})) {
+    Executor hasNoThread =
+        call -> {
+          throw new OutOfMemoryError("a test");
+        };
+    var room = new CompletableFuture<Void>();
+    for (Executor drops : List.of(rejects, hasNoThread, call -> room.join(), call -> {})) {
       var isFirst = new AtomicBoolean(true);
+      var stopped = new CompletableFuture<Void>();
       try (var latch = client.election("boss").withTtl(SHORT).latch("me")) {
         latch.addListener(
-            listener(() -> {}, calls::incrementAndGet),
+            listener(() -> {}, () -> stopped.complete(null)),
             call -> (isFirst.getAndSet(false) ? (Executor) Runnable::run : drops).execute(call));
         latch.start();
         latch.await();
       }
+      stopped.get();
       client.lock("boss").withTtl(LONG).acquire().close();
     }
-    assertTrue(calls.get() >= 2);
+    room.complete(null);
   }
 
   @Test
