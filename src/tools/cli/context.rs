@@ -25,6 +25,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const OUTAGE_CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// A shorter outage, such as an election, gets no warning.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
+/// The deadline of a check that expects a quick answer.
+const SHORT_CHECK: Duration = Duration::from_secs(1);
 /// The client's default deadline.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const NO_LEADER_STEP: &str = "bring a majority of the members back: `ringfence cluster status` shows which are missing; \
@@ -102,10 +104,10 @@ impl Context {
     /// Awaits work that outlasts outages in silence, and warns when one begins and when it ends.
     pub async fn reporting_outages<T>(&self, work: impl Future<Output = T>) -> T {
         let reporting = async {
-            let (cluster, mut was_out) = (self.client.with_deadline(OUTAGE_MIN).cluster(), false);
+            let mut was_out = false;
             loop {
                 tokio::time::sleep(OUTAGE_CHECK_PAUSE).await;
-                let outage = cluster.members().await.err().filter(|error| !matches!(error, Error::Refused { .. }));
+                let outage = self.outage().await;
                 match (&outage, was_out) {
                     (Some(error), false) => self.output.warn(&format!("no changes arrive, still trying: {error}")),
                     (None, true) => self.output.warn("the cluster answers again"),
@@ -119,6 +121,17 @@ impl Context {
             done = work => done,
             never = reporting => never,
         }
+    }
+
+    /// Returns why no member answers, if none does. A proxy may send several calls in a row to a
+    /// hung member, so short checks come first.
+    async fn outage(&self) -> Option<Error> {
+        let mut outage = None;
+        for time in [SHORT_CHECK, SHORT_CHECK, SHORT_CHECK, OUTAGE_MIN] {
+            let answer = self.client.with_deadline(time).cluster().members().await;
+            outage = Some(answer.err().filter(|error| !matches!(error, Error::Refused { .. }))?);
+        }
+        outage
     }
 
     /// Builds a client that authenticates with this token.
