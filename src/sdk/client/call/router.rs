@@ -9,7 +9,7 @@
 //!   are being avoided, the router picks the member whose period ends first.
 //! - A member of another cluster is tried last.
 //! - Behind a balancer, the members' own addresses may be out of reach. The router skips one until
-//!   the search for the leader gets an answer there. Only the leader's gets one attempt before that.
+//!   the search for the leader gets an answer there, except for one attempt at the leader.
 //! - If members name different leaders, the router believes the member with the higher Raft term.
 
 use std::time::Duration;
