@@ -1,5 +1,6 @@
 """Tests the client libraries. `scripts/languages --help` describes the commands."""
 
+import os
 import re
 import shutil
 import signal
@@ -22,7 +23,7 @@ from cluster import Failed
 from drivers import Stage, same
 from members import output
 from scenarios import SCENARIOS
-from workshop import Unavailable, recall, skip
+from workshop import Unavailable, skip
 
 PARTS = ["lint", "unit", "manual", "settings", "suite", "control", "fence", "election", "storm"]
 RULES = [str(number) for number in range(1, 15)]
@@ -79,7 +80,9 @@ def run_one(title: str, test: Callable[[], object]) -> str:
             f"FAILED: {title}: {why if isinstance(why, Failed) else traceback.format_exc()}",
             flush=True,
         )
-        recall(f"failed: {title}: {' '.join(str(why).split())[-600:]}")
+        # `scripts/test` prints this file at its end, where a shortened log still has it.
+        with open(os.environ.get("TEST_REPORT") or os.devnull, "a", encoding="utf-8") as report:
+            print(f"failed: {title}:", " ".join(str(why).split())[-600:], file=report)
         return "failed"
     print(f"ok: {title}, {time.monotonic() - begun:.0f} s", flush=True)
     return "passed"

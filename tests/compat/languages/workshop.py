@@ -30,17 +30,12 @@ class Broken(Exception):
     """What the page says doesn't work."""
 
 
-def recall(line: str) -> None:
-    """Has `scripts/test` print this line at its end."""
+def skip(reason: str) -> None:
+    """Reports a test that can't run. `scripts/test` lists it again at its end."""
+    print(f"skipped: {reason}", flush=True)
     if report := os.environ.get("TEST_REPORT"):
         with open(report, "a", encoding="utf-8") as file:
-            print(line, file=file)
-
-
-def skip(reason: str) -> None:
-    """Reports a test that can't run."""
-    print(f"skipped: {reason}", flush=True)
-    recall(f"skipped: {reason}")
+            print(f"skipped: {reason}", file=file)
 
 
 def need(*tools: str) -> None:
