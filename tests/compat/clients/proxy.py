@@ -54,8 +54,13 @@ class Proxy:
         self.pass_answers()
 
     def disconnect(self) -> None:
-        for client in list(self.clients):
-            on_loop(client.transport.abort)
+        """Breaks all connections in one step, so that no call moves to one that breaks next."""
+
+        def abort_all() -> None:
+            for client in self.clients:
+                client.transport.abort()
+
+        on_loop(abort_all)
 
     def trap(self, text: str, skip: int = 0) -> None:
         """Keeps a later request with this text back, and breaks its client's connection."""
