@@ -37,22 +37,31 @@ SAME_CLIENT = [("ops_per_s", True), ("cpu_us_per_op", False)]
 def summary(results: dict) -> tuple[list[str], list[list[str]]]:
     """Returns the head and rows of the table of Ringfence's figures divided by each peer's."""
     head, columns = ["Workload"], []
-    fair = [(results[part], "same client") for part in ("same_client", "java_client")]
-    for run, how in [*fair, (results, "own clients")]:
+    for part in ("same_client", "java_client"):
+        run = results[part]
         for peer, version in run.get("versions", {}).items():
-            if peer != "ringfence" and run["workloads"]:
-                head.append(f"{TITLES[peer]} {version}, {how}")
-                columns.append([ratio(run["workloads"].get(name, {}), peer, run is not results) for name in DOES])
+            if peer != "ringfence" and (measured := run["workloads"]):
+                if part == "same_client" and (puts := machine_puts(results)):
+                    # Two parts of a run measure these puts, and the document shows one of them.
+                    measured = measured | {"put": puts}
+                head.append(f"{TITLES[peer]} {version}")
+                columns.append([ratio(measured.get(name, {}), peer) for name in DOES])
     labels = [f"`{name}`: {does}" for name, does in DOES.items()]
     rows = [list(row) for row in zip(labels, *columns, strict=True)]
     return head, [row for row in rows if set(row[1:]) - {"–"}]
 
 
-def ratio(systems: dict, peer: str, with_cpu: bool) -> str:
+def machine_puts(results: dict) -> dict:
+    """Returns each system's puts in tight loops without added delays, if etcd's were measured."""
+    puts = results["distance"].get("machine", {}).get("rows", {}).get("puts", {})
+    return puts if "etcd" in puts else {}
+
+
+def ratio(systems: dict, peer: str) -> str:
     rate, cpu = (multiple(systems, peer, figure) for figure in ["ops_per_s", "cpu_us_per_op"])
     if rate is None:
         return "–"
-    return f"{rate:.{1 if rate >= 1 else 2}f}×" + (f" / {cpu:.2f}×" if with_cpu and cpu else "")
+    return f"{rate:.{1 if rate >= 1 else 2}f}×" + (f" / {cpu:.2f}×" if cpu else "")
 
 
 def workloads(results: dict) -> Iterator[list[str]]:
@@ -71,14 +80,6 @@ def workloads(results: dict) -> Iterator[list[str]]:
             yield [f"**{WAYS.get(way, f'{CLIENTS} clients, {way} together')}**", *[""] * len(systems)]
         for what, measured in rows:
             yield [what, *cells([measured.get(system, {}) for system in systems], OWN_CLIENTS)]
-
-
-def same_client(measured: dict) -> Iterator[list[str]]:
-    """A row for each workload."""
-    for case, systems in measured.items():
-        name, *ways = case.split(", ")
-        what = ", ".join([f"`{name}`", *(WAYS[way] for way in ways)])
-        yield [what, *cells([systems.get(name, {}) for name in ["ringfence", "etcd"]], SAME_CLIENT)]
 
 
 def cells(systems: list[dict], figures: list[tuple[str, bool]]) -> list[str]:

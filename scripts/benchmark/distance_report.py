@@ -50,7 +50,7 @@ def method(settings: Settings) -> list[str]:
         "All members run on one machine (`scripts/bench --setting machine,zones,regions`). For "
         "zones and regions, a proxy delays their traffic, without loss or jitter. A seccomp filter "
         "delays each `fsync` and `fdatasync`, but no other disk access, such as the "
-        "`sync_file_range` of Ringfence's log. The round trips and syncs above are measured.",
+        "`sync_file_range` of Ringfence's log. The plot gives the measured round trips and syncs.",
         f"{CLIENTS} clients use {KEYS} keys. A third of them sit beside each member, and call only "
         "that one. Ringfence and etcd are both called through the Rust etcd client.",
         "The **floor** counts only round trips (R) and syncs (S), for the two thirds of the "

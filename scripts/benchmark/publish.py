@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from . import comparison, distance_report, distance_targets, java_client_report, plain, results, words
+from . import comparison, distance_report, java_client_report, plain, results, words
 from .charts import Chart
 from .curves import HOLD_SECONDS
 from .failover import LOOK_S
@@ -17,6 +17,20 @@ PICTURES = Path("docs/benchmarks")
 FIGURES = PICTURES / "results.json"
 # What a user who chooses a service looks at. All others are on the page that each measurement leaves below `.ringfence`.
 SHOWN = ["clients-put-ops", "clients-get-ops", "keys-mixed-memory", "keys-mixed-restart"]
+# The document's last section. It has no figures, so it holds for every run.
+COSTS = [
+    "## Where the time goes",
+    "A log entry costs each member a sync and many thread wake-ups, whatever it holds. So "
+    "[batches](decisions/entries-carry-batches.md) matter most when the CPUs are busy. A lock's "
+    "hand-off waits for one entry. With ZooKeeper's recipe and etcd's Go `Mutex`, the next owner "
+    "also reads the queue.",
+    "In one cluster, the leader's CPU runs out first, and then the serial applying of entries. "
+    "Beyond that, [run several clusters](scope.md). Learners can serve more reads and watches, but "
+    "clients don't prefer them.",
+    "Members write snapshots at different times, 1 MiB at a time, so that writes go on. "
+    "`scripts/snapshots` measures their pauses, `scripts/overload expiry-storm` those of sessions "
+    "that expire together, and `scripts/soak` memory and disk over an hour.",
+]
 
 
 def publish(everything: dict) -> None:
@@ -50,11 +64,17 @@ def parts(everything: dict) -> Iterator[str]:
     head, rows = comparison.summary(everything)
     if rows:
         yield (
-            "Ringfence's throughput as a multiple of each peer's. After the slash is its servers' "
-            "CPU time per operation, where less is better. A comparison with the same client is "
-            "the fair one; with their own clients, the client libraries count too."
+            "Ringfence's throughput as a multiple of each peer's, with the same client on both "
+            "sides. After the slash is its servers' CPU time per operation, where less is better."
         )
         yield table(head, rows)
+    if run := everything["same_client"]:
+        rounds = " Figures are medians of {rounds} rounds of {seconds} s.".format(**run["settings"]) if "settings" in run else ""
+        puts = " Puts are those of “One machine” below." if comparison.machine_puts(everything) else ""
+        yield (
+            f"Against etcd, that client is the Rust etcd client (`scripts/bench --same-client`).{rounds}{puts} "
+            + " ".join(comparison.better(run))
+        )
     if incomplete := [*words.missing(everything), *words.errors(everything)]:
         yield "**Missing results and failed operations:**"
         yield "\n".join(f"- {one}" for one in incomplete)
@@ -63,16 +83,6 @@ def parts(everything: dict) -> Iterator[str]:
     yield "The best figures below are **bold**."
     if everything["distance"]:
         yield from distance(everything)
-    if everything["same_client"]:
-        yield "## With the same client"
-        run = everything["same_client"]
-        rounds = " Figures are medians of {rounds} rounds of {seconds} s.".format(**run["settings"]) if "settings" in run else ""
-        yield (
-            f"{words.systems(run)}, both called through the Rust etcd client "
-            f"(`scripts/bench --same-client`). Operations a second / CPU µs per operation.{rounds}"
-        )
-        yield table(["Workload", "Ringfence", "etcd"], comparison.same_client(run["workloads"]))
-        yield " ".join(comparison.better(run))
     if everything["java_client"]:
         yield f"## {java_client_report.TITLE}"
         wins = " ".join(comparison.better(everything["java_client"]))
@@ -111,6 +121,7 @@ def parts(everything: dict) -> Iterator[str]:
     if others:
         yield "## Ringfence alone"
         yield table(["Test", "Result"], others)
+    yield from COSTS
 
 
 def distance(everything: dict) -> Iterator[str]:
@@ -122,10 +133,6 @@ def distance(everything: dict) -> Iterator[str]:
         yield from (introduction, table(head, rows, labels=2))
     yield distance_report.wins(settings)
     yield "\n".join(f"- {one}" for one in distance_report.method(settings))
-    judged = [one for one in distance_targets.judge(everything) if one[-1] is not None]
-    if missed := [list(cells) for *cells, met in judged if not met]:
-        yield f"Ringfence misses {len(missed)} of its {len(judged)} targets for these settings:"
-        yield table(["Figure", "Target", "Measured"], missed)
 
 
 def picture(chart: Chart) -> str:

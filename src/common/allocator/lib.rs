@@ -1,7 +1,7 @@
 //! The server's allocator.
 
 /// The global allocator. We use mimalloc, because the server's allocations are small and are often
-/// freed by another thread. `docs/performance.md` has the measurements.
+/// freed by another thread.
 pub use mimalloc::MiMalloc as Allocator;
 
 /// Returns freed memory to the operating system now. Takes a few milliseconds at most.
