@@ -6,8 +6,8 @@ use bytes::Bytes;
 use ringfence_core::access::{Access, AccessChange, Allowed, Rights, Role, Rule, User};
 use ringfence_core::calls::{Call, CallClaims};
 use ringfence_core::query::{
-    Changes, ClaimByKey, EndOf, Filter, KeyHistory, Owner, Queue, Queues, Range, ReadTxn, Select, Session, Sessions,
-    Sort, Stats,
+    CallsOf, Changes, ClaimByKey, EndOf, Filter, KeyHistory, Memory, Owner, Queue, Queues, Range, ReadTxn, Select,
+    Session, Sessions, Sort, Stats,
 };
 use ringfence_core::{
     Caller, Claim, Command, Compare, Delete, Mode, Op, OpenSession, Put, PutClaim, PutEnd, Relation, Request,
@@ -17,7 +17,8 @@ use ringfence_core::{
 use crate::words::{Parsed, Words, bytes, flags, key_number, number, span, word};
 use crate::{output, tree};
 
-/// Parses a request, and repeats it `count` times. Sessions that it opens get consecutive ids.
+/// Parses a request, and repeats it `count` times, with consecutive sequence numbers. Sessions that
+/// it opens get consecutive ids.
 pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let id = args.take_key("request").map(request_id).transpose()?;
     let by = args.take_key("by").map(caller).transpose()?;
@@ -26,6 +27,9 @@ pub fn requests(name: &str, args: &mut Words<'_>) -> Parsed<Vec<Request>> {
     let count = key_number(args, "count")?.unwrap_or(1);
     let mut requests = vec![first; count as usize];
     for (at, request) in requests.iter_mut().enumerate() {
+        if let Some(id) = &mut request.id {
+            id.sequence += at as u64;
+        }
         if let Command::OpenSession(session) = &mut request.command {
             session.id.0 += at as u64;
         }
@@ -308,6 +312,10 @@ pub fn ask(state: &State, name: &str, args: &mut Words<'_>) -> Parsed<Option<Str
         }
         "owner" => state.read(&Owner { name: bytes(word(args)?), token: number(args)? }).map(|it| output::owner(&it)),
         "claim-by-key" => state.read(&ClaimByKey { key: bytes(word(args)?) }).map(|it| output::claim_by_key(&it)),
+        "has-call" => {
+            let (key, call) = (bytes(word(args)?), Call { id: number(args)?, attempt: 0 });
+            state.read(&CallsOf(key)).map(|calls| if call.is_among(&calls) { "yes" } else { "no" }.to_owned())
+        }
         "changes" => {
             let bytes_max = key_number(args, "bytes")?.unwrap_or(1 << 20) as usize;
             state.read(&Changes { from: number(args)?, bytes_max, before: true }).map(|it| output::changes(&it))
@@ -326,6 +334,10 @@ pub fn ask(state: &State, name: &str, args: &mut Words<'_>) -> Parsed<Option<Str
             .read(&EndOf(bytes(word(args)?)))
             .map(|end_ms| end_ms.map_or("no end".to_owned(), |ms| format!("ends at {ms}"))),
         "stats" => state.read(&Stats).map(|it| output::stats(&it)),
+        "memory" => {
+            let (memory, ends) = (state.read(&Memory)?, state.read(&Stats)?.ends);
+            Ok(format!("keys {} bytes, with {ends} ends; sessions {} bytes", memory.keys, memory.sessions))
+        }
         _ => return Ok(None),
     };
     Ok(Some(answer.unwrap_or_else(|refusal| output::refused(&refusal))))
